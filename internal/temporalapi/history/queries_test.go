@@ -1,6 +1,9 @@
 package history
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestWithoutQueries_removes_every_query_and_keeps_the_cause(t *testing.T) {
 	t.Parallel()
@@ -23,5 +26,16 @@ func TestWithoutQueries_removes_every_query_and_keeps_the_cause(t *testing.T) {
 		if got := WithoutQueries(test.text); got != test.want || WithoutQueries(got) != got {
 			t.Errorf("%s: got %s, and then %s; want %s", test.text, got, WithoutQueries(got), test.want)
 		}
+	}
+}
+
+func TestWithoutQueries_stops_after_more_text_than_an_event_has(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("a", maxSearched)
+	if got := WithoutQueries(long + " https://h?S failed"); !strings.HasSuffix(got, "https://h… [cut]") {
+		t.Errorf("a long text ends with %q; want it cut before the query", strings.TrimPrefix(got, long))
+	}
+	if got, want := WithoutQueries("https://h?"+long+" and https://h?S failed"), "https://h?… and https://h?… failed"; got != want {
+		t.Errorf("after a long query: got %.100s; want %s", got, want)
 	}
 }
