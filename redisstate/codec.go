@@ -101,17 +101,28 @@ func checkReadable(codec Codec, v any, text []byte) error {
 
 // decode decodes a value from encodeValue into v, a pointer.
 func decode(op operation, codec Codec, text []byte, v any) error {
-	// A []byte is saved as the JSON that it holds. A codec would read [1,2] back as two other bytes.
-	wantsBytes := withoutPointers(reflect.TypeOf(v)) == reflect.TypeFor[[]byte]()
-	if wantsBytes && !bytes.HasPrefix(text, []byte(`"`)) && !isNull(text) {
-		const detail = "wrong Go type: only a JSON string of base64 decodes into []byte; read it as json.RawMessage"
-		return op.fail(&reworded{text: detail, causes: []error{ErrCorrupt}})
-	}
 	if err := unmarshal(codec, text, v); err != nil {
 		return op.fail(fmt.Errorf("%w; read it as the type that was saved, or as json.RawMessage; "+
 			"save a type with its own JSON methods as a pointer", err))
 	}
+	if hasOtherBytes(v, text) {
+		const detail = "wrong Go type: only a JSON string of base64 decodes into []byte; read it as json.RawMessage"
+		return op.fail(&reworded{text: detail, causes: []error{ErrCorrupt}})
+	}
 	return nil
+}
+
+// hasOtherBytes reports whether v points to a []byte that was filled from the elements of an array. A []byte is saved as
+// the JSON that it holds, and most codecs read [1,2] back as two other bytes.
+func hasOtherBytes(v any, text []byte) bool {
+	if !bytes.HasPrefix(text, []byte("[")) || withoutPointers(reflect.TypeOf(v)) != reflect.TypeFor[[]byte]() {
+		return false
+	}
+	decoded := reflect.ValueOf(v)
+	for decoded.Kind() == reflect.Pointer {
+		decoded = decoded.Elem()
+	}
+	return !decoded.IsValid() || !bytes.Equal(decoded.Bytes(), text)
 }
 
 // unmarshal decodes JSON into v, a pointer. The error names the field that does not fit, and no value.

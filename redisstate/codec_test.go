@@ -270,3 +270,26 @@ func TestValues_may_be_nested_as_deeply_as_they_can_be_read(t *testing.T) {
 		}
 	}
 }
+
+// verbatimCodec decodes into a []byte by copying the JSON.
+type verbatimCodec struct{ stdCodec }
+
+func (verbatimCodec) Unmarshal(data []byte, v any) error {
+	if into, ok := v.(*[]byte); ok {
+		v = (*json.RawMessage)(into)
+	}
+	return json.Unmarshal(data, v)
+}
+
+func TestBytes_are_read_with_a_codec_that_returns_them_unchanged(t *testing.T) {
+	t.Parallel()
+	o := quiet()
+	o.Codec = verbatimCodec{}
+	session := openSession(t, newSessions(t, newClient(t, newServer(t)), o), "run")
+	for _, text := range []string{`[1,2]`, `{"a":1}`} {
+		must(t, session.Set(t.Context(), "json", []byte(text)))
+		if got, err := SessionGet[[]byte](t.Context(), session, "json"); string(got) != text {
+			t.Errorf("got %s, %v; want %s", got, err, text)
+		}
+	}
+}
