@@ -157,3 +157,32 @@ func TestObservers_show_a_run_that_Temporal_has_deleted_as_unknown(t *testing.T)
 	f.publish("deleted", inRun(1, charges)) // so the source queries the wrong server
 	f.waitFor(overview, map[string]string{"deleted": "RUNNING charge", "own": "RUNNING "})
 }
+
+func TestRunOrder_lets_a_sighting_correct_only_guesses_about_runs_of_Temporal(t *testing.T) {
+	t.Parallel()
+	const signaled = "5f0c1d52-8a3e-4b7f-9c21-6d4e8f0a1b3c" // no worker has taken it
+	first, second := inRun(1, status("w", "", 0, StatusRunning)), inRun(2, status("w", "", 0, StatusRunning))
+	reported := sightings{reported: sighting{state: &first, lastID: 2}}
+	unsent := func(runID string) sightings {
+		return sightings{unsent: sighting{state: &Event{RunID: runID, Time: time.Now()}}}
+	}
+	for name, c := range map[string]struct {
+		logged    []Event
+		sightings sightings
+		want      string
+	}{
+		"a late start of an older run":        {[]Event{first, {RunID: signaled}}, reported, "run-1"},
+		"a newer run in another cluster":      {[]Event{first, second}, reported, "run-2"},
+		"an own run after that of Temporal":   {[]Event{first, {RunID: "own"}}, reported, "own"},
+		"late events of an older run":         {[]Event{{RunID: signaled}, first}, unsent(signaled), signaled},
+		"an own start with a time of its own": {[]Event{{RunID: "own"}, first}, unsent("own"), "run-1"},
+	} {
+		order := newRunOrder(nil, c.sightings)
+		for i, ev := range c.logged {
+			order.add(&ev, int64(i+1))
+		}
+		if got := order.newest(); got != c.want {
+			t.Errorf("%s: the newest run is %s; want %s", name, got, c.want)
+		}
+	}
+}
