@@ -84,6 +84,12 @@ func TestEngine_stops_the_task_of_a_canceled_workflow(t *testing.T) {
 	}
 }
 
+func TestEngine_keeps_a_task_alive_beyond_its_heartbeat_timeout(t *testing.T) {
+	e := startEngine(t)
+	e.startWorkflow("tasks: [{id: a, critical: true, duration: 20s}]")
+	testinfra.Must(t, e.result())
+}
+
 const testID = "report"
 
 // testEngine is a stack that runs one workflow id.
