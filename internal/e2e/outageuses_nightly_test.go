@@ -24,12 +24,13 @@ import (
 func withEachTimeout(uses map[string]use, names ...string) map[string]use {
 	all := make(map[string]use)
 	for _, name := range names {
-		for bits := range time.Duration(16) {
+		for bits := range 16 {
+			ifSet := func(bit int, timeout time.Duration) time.Duration { return time.Duration(bits>>bit&1) * timeout }
 			u := uses[name]
 			u.call.Options = attempts(2)
 			o := &u.call.Options
-			o.StartToCloseTimeout, o.HeartbeatTimeout = bits&1*tight, bits>>1&1*tight
-			o.ScheduleToCloseTimeout, o.ScheduleToStartTimeout = bits>>2&1*4*tight, bits>>3*2*tight
+			o.StartToCloseTimeout, o.HeartbeatTimeout = ifSet(0, tight), ifSet(1, tight)
+			o.ScheduleToCloseTimeout, o.ScheduleToStartTimeout = ifSet(2, 4*tight), ifSet(3, 2*tight)
 			if o.StartToCloseTimeout+o.ScheduleToCloseTimeout > 0 {
 				all[fmt.Sprintf("%s %04b", name, bits)] = u
 			}
