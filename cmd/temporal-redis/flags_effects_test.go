@@ -141,6 +141,21 @@ func TestEach_command_gives_up_after_its_timeout(t *testing.T) {
 	}
 }
 
+func TestServe_gives_up_a_shutdown_after_its_timeout(t *testing.T) {
+	t.Parallel()
+	url, stop := startStoppableServe(t, newEventPublisher(t).env(), "--timeout", "1ms")
+	silent, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(url, "http://"))
+	testinfra.Must(t, err)
+	defer silent.Close()
+	get(t, url, func(*http.Request) {}) // the server accepts connections in order
+
+	// With the default timeout, the shutdown would outlast the connection, and succeed.
+	defer time.AfterFunc(2*time.Second, func() { _ = silent.Close() }).Stop()
+	if code := stop(); code == exitOK {
+		t.Error("got exit code 0; want a failure, because a connection is still open")
+	}
+}
+
 func TestEach_change_of_a_limit_takes_a_kind_and_prints_JSON(t *testing.T) {
 	t.Parallel()
 	for _, command := range commandsWith(t, "kind") {

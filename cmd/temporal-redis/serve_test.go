@@ -5,11 +5,24 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 )
 
 // startServe runs `serve` until the test ends, and returns its URL.
 func startServe(t *testing.T, env map[string]string, args ...string) (url string) {
+	t.Helper()
+	url, stop := startStoppableServe(t, env, args...)
+	t.Cleanup(func() {
+		if got := stop(); got != 0 {
+			t.Errorf("got exit code %d; want 0", got)
+		}
+	})
+	return url
+}
+
+// startStoppableServe runs `serve` until stop is called or the test ends.
+func startStoppableServe(t *testing.T, env map[string]string, args ...string) (url string, stop func() (exitCode int)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	read, write := io.Pipe()
@@ -18,19 +31,18 @@ func startServe(t *testing.T, env map[string]string, args ...string) (url string
 		code <- run(ctx, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...), streams{write, io.Discard}, lookupIn(env))
 		write.Close()
 	}()
-	t.Cleanup(func() {
+	stop = sync.OnceValue(func() int {
 		cancel()
-		if got := <-code; got != 0 {
-			t.Errorf("got exit code %d; want 0", got)
-		}
+		return <-code
 	})
+	t.Cleanup(func() { stop() })
 	line := make([]byte, 200)
 	n, err := read.Read(line)
 	_, url, ok := strings.Cut(strings.TrimSpace(string(line[:n])), " at ")
 	if err != nil || !ok {
 		t.Fatalf("got %q, %v; want a URL", line[:n], err)
 	}
-	return url
+	return url, stop
 }
 
 func get(t *testing.T, url string, change func(*http.Request)) (status int, text string) {
