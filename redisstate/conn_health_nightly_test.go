@@ -51,6 +51,25 @@ func TestHealth_of_a_Cluster_is_only_degraded_by_a_silent_master(t *testing.T) {
 	}
 }
 
+// The restart usually falls between two probes, so that only traffic notices it.
+func TestHealth_of_a_Cluster_is_not_up_before_a_restarted_master_accepts_writes(t *testing.T) {
+	t.Parallel()
+	deployment := redistest.StartCluster(t, redistest.WithConfig("cluster-node-timeout", "15000"))
+	conn, _ := watch(t, redisstate.Options{URL: deployment.URL()})
+	for _, key := range []string{"a", "b", "c"} { // one on each master
+		slot, err := deployment.Slot(t.Context(), key)
+		must(t, err)
+		master, _, err := deployment.Owner(t.Context(), slot)
+		must(t, err)
+		master.Kill()
+		master.MustRestart(t)
+		write := func() error { return conn.Client().Set(t.Context(), key, "", 0).Err() }
+		t.Logf("right after the restart: %v", write())
+		await(t, conn, redisstate.HealthUp, anyReason, discovery)
+		must(t, write())
+	}
+}
+
 func TestHealth_follows_a_failover_with_Sentinel(t *testing.T) {
 	t.Parallel()
 	deployment := redistest.StartSentinel(t)

@@ -101,25 +101,34 @@ func TestRetryWaitsForTheLockMasters(t *testing.T) {
 
 func TestRetryWaitsForOneMasterOfACluster(t *testing.T) {
 	t.Parallel()
-	ctx, cluster := testContext(t), redistest.StartCluster(t, redistest.WithConfig("cluster-require-full-coverage", "no"))
-	s := newSetup(t, cluster.URL())
-	commit := cacheAndLockUses(ctx, t, s)["Commit"].code
-	onAllMasters := func(ctx context.Context) (err error) {
-		for i := 0; i < 100 && err == nil; i++ {
-			err = commit(ctx)
-		}
-		return err
+	for name, repair := range map[string]func(t *testing.T, master, replica *redistest.Server){
+		"failover": func(t *testing.T, _, replica *redistest.Server) {
+			must(t, replica.ControlClient(t).Do(t.Context(), "cluster", "failover", "force").Err())
+		},
+		"restart": func(t *testing.T, master, _ *redistest.Server) { master.MustRestart(t) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, cluster := testContext(t), redistest.StartCluster(t, redistest.WithConfig("cluster-require-full-coverage", "no"))
+			s := newSetup(t, cluster.URL())
+			commit := cacheAndLockUses(ctx, t, s)["Commit"].code
+			onAllMasters := func(ctx context.Context) (err error) {
+				for i := 0; i < 100 && err == nil; i++ {
+					err = commit(ctx)
+				}
+				return err
+			}
+			u := serveUses(ctx, t, s, map[string]use{"commit": {want: retryWaits, code: onAllMasters}})
+			master, replica, err := cluster.Owner(ctx, 0)
+			must(t, err)
+			must(t, replica.ControlClient(t).ConfigSet(ctx, "cluster-replica-no-failover", "yes").Err())
+			master.Kill()
+			u.startInOutage(ctx, t)
+			<-time.After(tight)
+			repair(t, master, replica)
+			u.wantResults(ctx, t)
+		})
 	}
-	u := serveUses(ctx, t, s, map[string]use{"commit": {want: retryWaits, code: onAllMasters}})
-	master, replica, err := cluster.Owner(ctx, 0)
-	must(t, err)
-	admin := replica.ControlClient(t)
-	must(t, admin.ConfigSet(ctx, "cluster-replica-no-failover", "yes").Err())
-	master.Kill()
-	u.startInOutage(ctx, t)
-	<-time.After(tight)
-	must(t, admin.Do(ctx, "cluster", "failover", "force").Err())
-	u.wantResults(ctx, t)
 }
 
 func TestWorkerThatAloneHasLostRedisHandsARetryOn(t *testing.T) {

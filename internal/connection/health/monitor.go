@@ -56,7 +56,9 @@ type Monitor struct {
 // client must stay open until Close, which does not close it.
 func New(client redis.UniversalClient, o Options) *Monitor {
 	p := newProber(client, o)
-	return newMonitor(p.probe, p.close, client.PoolStats, o)
+	m := newMonitor(p.probe, p.close, client.PoolStats, o)
+	p.status = m.Status
+	return m
 }
 
 func newMonitor(probe func(context.Context) result, closeProber func() error, poolStats func() *redis.PoolStats, o Options) *Monitor {

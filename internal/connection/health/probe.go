@@ -35,7 +35,8 @@ type prober struct {
 	external   bool                  // see Options.Host
 	own        redis.UniversalClient // only for probes; nil until the next probe creates it
 	key        writtenKey
-	lastFailed bool // the last probe of a Cluster failed
+	lastFailed bool          // the last probe of a Cluster failed
+	status     func() Status // of the Monitor
 }
 
 func newProber(client redis.UniversalClient, o Options) *prober {
@@ -88,16 +89,20 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 	defer cancel()
 	writeErr := p.key.write(writeCtx, client)
 
+	hasFailure := p.status().Reason != rediserr.ReasonNone
 	var someMasterResponds atomic.Bool
 	// ForEachMaster reloads the slots first, perhaps from a silent master. It uses the known ones if that takes too long.
 	reloadCtx, cancel := context.WithTimeout(ctx, probeTimeout/4)
 	defer cancel()
 	pingErr := client.ForEachMaster(reloadCtx, func(_ context.Context, master *redis.Client) error {
-		err := master.Ping(ctx).Err()
-		if err == nil {
-			someMasterResponds.Store(true)
+		if err := master.Ping(ctx).Err(); err != nil {
+			return err
 		}
-		return err
+		someMasterResponds.Store(true)
+		if hasFailure && writeErr == nil {
+			return p.checkServesSlots(ctx, master)
+		}
+		return nil
 	})
 
 	if writeErr == nil {
@@ -105,6 +110,15 @@ func (p *prober) probeCluster(ctx context.Context, client *redis.ClusterClient) 
 	}
 	onlyKeysMasterIsDown := someMasterResponds.Load() && rediserr.ReasonOf(writeErr).AboutConnection()
 	return result{usable: onlyKeysMasterIsDown, err: writeErr}
+}
+
+// checkServesSlots fails while a master rejects all keys, as it does for 2 s after a restart, although it answers PING.
+// Otherwise most masters reply with MOVED, which Redis counts as an error. So a healthy Cluster is not checked.
+func (p *prober) checkServesSlots(ctx context.Context, master *redis.Client) error {
+	if err := p.key.write(ctx, master); rediserr.ReasonOf(err) == rediserr.ReasonClusterDown {
+		return err
+	}
+	return nil
 }
 
 // reloadSlotsAfterFailure makes both Cluster clients look for new masters if this probe or the previous one failed.
