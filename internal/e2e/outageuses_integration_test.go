@@ -245,7 +245,11 @@ func TestEachUseOfRedisGoesThroughAnOutageAsTheGuideSays(t *testing.T) {
 
 	admin := server.Client(t)
 	must(t, admin.ConfigSet(ctx, "min-replicas-to-write", "1").Err())
-	s.untilNotReady(ctx, t)
+	// Reads still succeed, so each connection has to notice the outage by its own probe.
+	for _, name := range []string{"configs", "locks"} {
+		down := fmt.Sprintf(`redis_health_state{client=%q,state="down"} 1`, name)
+		testinfra.EventuallyContext(ctx, t, name+" is down", func() bool { return s.hasMetric(t, down) })
+	}
 	u.startInOutage(ctx, t)
 	must(t, admin.ConfigSet(ctx, "min-replicas-to-write", "0").Err())
 	u.wantResults(ctx, t)
