@@ -10,21 +10,21 @@ import (
 )
 
 const (
-	// batchEntries and batchBytes limit the entries written in one round trip.
-	batchEntries = 256
-	batchBytes   = 1 << 20
+	// batchEntries and maxBatchBytes limit the entries written in one round trip.
+	batchEntries  = 256
+	maxBatchBytes = 1 << 20
 	// writers is how many batches are written at a time.
 	writers = 4
 )
 
 // forEachBatch reads a source once, and visits its batches concurrently, until the first error.
-func forEachBatch(ctx context.Context, s *source, r *report, visit func(context.Context, []entry) error) error {
+func forEachBatch(ctx context.Context, s *source, batchBytes int, r *report, visit func(context.Context, []entry) error) error {
 	r.startPass()
 	group, ctx := errgroup.WithContext(ctx)
 	batches := make(chan []entry)
 	group.Go(func() error {
 		defer close(batches)
-		return split(ctx, s, batches)
+		return split(ctx, s, batchBytes, batches)
 	})
 	for range writers {
 		group.Go(func() error {
@@ -41,7 +41,7 @@ func forEachBatch(ctx context.Context, s *source, r *report, visit func(context.
 }
 
 // split groups the entries into batches.
-func split(ctx context.Context, s *source, batches chan<- []entry) error {
+func split(ctx context.Context, s *source, batchBytes int, batches chan<- []entry) error {
 	var batch []entry
 	size := 0
 	for item := range s.items(withValues) {

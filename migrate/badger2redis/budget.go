@@ -98,6 +98,19 @@ func (b *budget) knownLimits() (n int) {
 	return n
 }
 
+// batchBytes returns the size of a batch. Requests and replies in flight take memory in Redis too, which could make it
+// evict keys. So all batches together get a small share of the lowest limit.
+func (b *budget) batchBytes() int {
+	const share = 0.02
+	size := maxBatchBytes
+	for _, master := range b.masters {
+		if master.Limit > 0 {
+			size = min(size, int(share*float64(master.Limit))/writers)
+		}
+	}
+	return size
+}
+
 // checkNeed returns errNoRoom unless the entries fit on each master.
 func (b *budget) checkNeed() error {
 	var tightest *masterBudget

@@ -69,6 +69,20 @@ func TestMigrate_rejects_a_copy_that_does_not_fit_and_its_remedies_work(t *testi
 	redis.with(variables{"REDIS_COMPRESSION": "zstd"}).migrate("--verify", dir).wantCode(exitOK)
 }
 
+// Redis counts the replies that it has yet to send as used memory.
+func TestVerify_does_not_make_a_small_Redis_evict(t *testing.T) {
+	t.Parallel()
+	dir := writeLarge(t)
+	redis, _ := startServer(t, redistest.WithConfig("maxmemory-policy", "volatile-lru"))
+	redis.migrate("--verify", dir).wantCode(exitOK)
+	must(t, redis.client.ConfigSet(t.Context(), "maxmemory", fmt.Sprint(redis.usedMemory()*100/90)).Err())
+
+	redis.migrate("--verify", dir).wantCode(exitOK)
+	if evicted := redis.client.InfoMap(t.Context(), "stats").Item("Stats", "evicted_keys"); evicted != "0" {
+		t.Errorf("Redis has evicted %s keys; want 0", evicted)
+	}
+}
+
 func TestDryRun_estimates_the_memory_of_what_a_copy_would_write(t *testing.T) {
 	t.Parallel()
 	dir := writeLarge(t)
