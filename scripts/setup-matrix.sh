@@ -86,6 +86,7 @@ run_case() { # SUITE CASE STEPS
 	cp -a "$roots/$suite-base" "$root"
 	mount_into proc "$root/proc"
 	mount_into /dev "$root/dev"
+	mount_into /dev/pts "$root/dev/pts" # a test opens a terminal
 	mount_into "$cache" "$root/cache"
 	if [ "$kind" = root ]; then
 		user=root home=/root
