@@ -14,14 +14,11 @@ import (
 )
 
 func TestConn_drops_the_undelivered_part_of_a_request_that_has_timed_out(t *testing.T) {
-	t.Parallel()
 	t.Run("plain", func(t *testing.T) {
-		t.Parallel()
 		server := redistest.Start(t)
 		wantNoLateWrite(t, redisstate.Options{URL: server.URL()}, server)
 	})
 	t.Run("TLS", func(t *testing.T) {
-		t.Parallel()
 		server := redistest.Start(t, redistest.WithTLS())
 		wantNoLateWrite(t, redisstate.Options{URL: server.URL(), TLS: redisstate.TLSOptions{CAFile: server.Certificates().CAFile}}, server)
 	})
@@ -31,6 +28,8 @@ const lateKey = "late"
 
 // wantNoLateWrite lets a write time out while the client's kernel still has a part of it, as after packet loss. Here the
 // master of lateKey is stopped, and the value does not fit into its receive buffer.
+//
+// Its callers are not parallel. Other tests start processes, and a child keeps the socket open until its exec.
 func wantNoLateWrite(t *testing.T, o redisstate.Options, master *redistest.Server) {
 	t.Helper()
 	o.PoolSize, o.MaxRetries = 1, -1

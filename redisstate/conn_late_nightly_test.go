@@ -10,7 +10,6 @@ import (
 )
 
 func TestConn_drops_undelivered_requests_behind_sentinels(t *testing.T) {
-	t.Parallel()
 	sentinels := redistest.StartSentinel(t)
 	master, err := sentinels.Primary(t.Context())
 	must(t, err)
@@ -18,7 +17,6 @@ func TestConn_drops_undelivered_requests_behind_sentinels(t *testing.T) {
 }
 
 func TestConn_drops_undelivered_requests_in_a_Cluster(t *testing.T) {
-	t.Parallel()
 	cluster := redistest.StartCluster(t)
 	slot, err := cluster.Slot(t.Context(), lateKey)
 	must(t, err)

@@ -94,7 +94,8 @@ func (c *watchedConn) Close() error {
 }
 
 // ResetAtClose makes the kernel drop what it has not delivered when conn is closed. It would otherwise keep sending a
-// request that has timed out, which could arrive after the retry and undo later writes.
+// request that has timed out, which could arrive after the retry and undo later writes. If this process is starting a child,
+// the reset waits for its exec.
 func ResetAtClose(conn net.Conn) {
 	if tcp, ok := Transport(conn).(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0) // it may be closed already
