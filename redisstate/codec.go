@@ -73,7 +73,7 @@ func canonical(of func(text []byte) ([]byte, error), text []byte) ([]byte, error
 func marshal(codec Codec, v any) ([]byte, error) {
 	text, err := codec.Marshal(v)
 	if err != nil {
-		reason := cmp.Or(canonicaljson.Rejected(v), fmt.Sprintf("%T cannot be marshaled to JSON", v))
+		reason := cmp.Or(canonicaljson.Rejected(v, err), fmt.Sprintf("%T cannot be marshaled to JSON", v))
 		return nil, codecError(reason, err)
 	}
 	if lost := canonicaljson.Lost(v, text); lost != "" {
@@ -146,11 +146,27 @@ func faultyField(t reflect.Type, cause error) string {
 	if !ok || wrong.Type == nil || wrong.Field == "" || withoutPointers(t).Kind() != reflect.Struct {
 		return ""
 	}
-	field, _, inside := strings.Cut(wrong.Field, ".")
+	name, _, inside := strings.Cut(wrong.Field, ".")
+	field := declaredName(withoutPointers(t), name)
+	if field == "" {
+		return ""
+	}
 	if inside {
 		return fmt.Sprintf("a part of field %s (%v)", field, wrong.Type)
 	}
 	return fmt.Sprintf("field %s (%v)", field, wrong.Type)
+}
+
+// declaredName returns the JSON name of a struct's field as the type spells it, or "" if there is no such field. From Go 1.27 on,
+// the path in an error comes from the JSON text, so it can start with a map key even in a struct.
+func declaredName(t reflect.Type, name string) (declared string) {
+	for _, field := range reflect.VisibleFields(t) {
+		tag, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		if own := cmp.Or(tag, field.Name); declared != name && strings.EqualFold(own, name) {
+			declared = own
+		}
+	}
+	return declared
 }
 
 func withoutPointers(t reflect.Type) reflect.Type {

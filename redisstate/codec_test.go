@@ -210,6 +210,10 @@ func TestFaultyField_names_fields_but_no_map_keys(t *testing.T) {
 	if got := faultyField(reflect.TypeFor[map[string]task](), wrong); got != "" {
 		t.Errorf("in a map: got %q; want nothing", got)
 	}
+	wrong.Field = "C4n4ry"
+	if got := faultyField(reflect.TypeFor[task](), wrong); got != "" {
+		t.Errorf("in a struct that unmarshals itself as a map: got %q; want nothing", got)
+	}
 }
 
 // leakyOnRead can be cached, but not read again.

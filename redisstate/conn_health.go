@@ -19,7 +19,7 @@ const (
 	// HealthUp means that Redis responds and accepts writes.
 	HealthUp
 	// HealthDegraded means that an operation failed and it is not yet clear whether this is an outage, or that some
-	// masters of a Cluster are unreachable.
+	// masters of a Cluster are unreachable or reject writes.
 	HealthDegraded
 	// HealthDown means that Redis is unavailable to this connection. Work that needs it should wait.
 	HealthDown

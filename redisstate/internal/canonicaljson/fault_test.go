@@ -8,6 +8,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/dynamicpb"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 type inner struct{ Text string }
@@ -23,23 +28,30 @@ func TestRejected_names_path_type_and_remedy(t *testing.T) {
 	type yamlMap = map[any]any
 	loop := &node{}
 	loop.In = []any{loop}
-	for want, value := range map[string]any{
-		`[key 1 of 1][key 2 of 2] (map[interface {}]interface {}) has a key of type int, but keys in JSON are strings; quote`: map[string]any{
-			"tool": map[string]any{"name": "prices", "responses": yamlMap{404: 1, 200: 2, "x": 3}}},
-		`[key 1 of 1][0] (map[interface {}]interface {}) has the key null, but keys`: map[string]any{"a": []any{yamlMap{nil: 1}}},
-		`In[0].In[0].In[0].`:                                                         loop,
-		`the value (map[bool]int) has a key of type bool`:                            map[bool]int{true: 1},
-		`In (map[interface {}]interface {}) has no JSON encoding; use a map[string]`: node{In: yamlMap{"b": 1}},
-		`[key 1 of 1][key 1 of 1] (float64) is +Inf, which JSON cannot represent`:    map[string]any{"limits": map[string]any{"timeout": math.Inf(1)}},
-		`In[1].Name (float32) is NaN`:                                                node{In: []any{1, struct{ Name float32 }{float32(math.NaN())}}},
-		`In (chan int) has no JSON encoding; omit it, in a struct with the tag`:      &node{In: make(chan int)},
-		`[key 1 of 1] (time.Time) failed to marshal itself`:                          map[string]time.Time{"at": time.Unix(1e15, 0)},
+	for _, test := range []struct {
+		value   any
+		want    string // a prefix of the result
+		isNewer bool   // Go 1.27 marshals it
+	}{
+		{value: map[string]any{"tool": map[string]any{"name": "prices", "responses": yamlMap{404: 1, 200: 2, "x": 3}}}, isNewer: true,
+			want: `[key 1 of 1][key 2 of 2] (map[interface {}]interface {}) has a key of type int, but keys in JSON are strings; quote`},
+		{value: node{In: yamlMap{"b": 1}}, isNewer: true, want: `In (map[interface {}]interface {}) has no JSON encoding; use a map[string]`},
+		{value: map[string]any{"a": []any{yamlMap{nil: 1}}}, want: `[key 1 of 1][0] (map[interface {}]interface {}) has the key null, but keys`},
+		{value: loop, want: `In[0].In[0].In[0].`},
+		{value: map[bool]int{true: 1}, want: `the value (map[bool]int) has a key of type bool`},
+		{value: map[string]any{"limits": map[string]any{"timeout": math.Inf(1)}}, want: `[key 1 of 1][key 1 of 1] (float64) is +Inf, which JSON cannot represent`},
+		{value: node{In: []any{1, struct{ Name float32 }{float32(math.NaN())}}}, want: `In[1].Name (float32) is NaN`},
+		{value: &node{In: make(chan int)}, want: `In (chan int) has no JSON encoding; omit it, in a struct with the tag`},
+		{value: map[string]time.Time{"at": time.Unix(1e15, 0)}, want: `[key 1 of 1] (time.Time) failed to marshal itself`},
+		{value: wrapperspb.String("caf\xe9"), want: `value (string) is not valid UTF-8`},
 	} {
-		if _, err := json.Marshal(value); err == nil {
-			t.Errorf("%s: encoding/json marshals it", want)
+		_, err := Marshal(test.value)
+		got := Rejected(test.value, err)
+		if err == nil && (!test.isNewer || got != "") {
+			t.Errorf("%s: encoding/json marshals it, and the result is %q", test.want, got)
 		}
-		if got := Rejected(value); !strings.HasPrefix(got, want) {
-			t.Errorf("got  %s\nwant %s", got, want)
+		if err != nil && !strings.HasPrefix(got, test.want) {
+			t.Errorf("got  %s\nwant %s", got, test.want)
 		}
 	}
 }
@@ -49,6 +61,9 @@ func TestLost_finds_what_is_missing_in_the_JSON(t *testing.T) {
 	const bad = "caf\xe9"
 	loop := &node{Name: "a real �"}
 	loop.Parent = loop
+	used := proto.CloneOf(wrapperspb.Bool(false))
+	hidden := dynamicpb.NewMessage(new(structpb.Value).ProtoReflect().Descriptor()) // without exported fields
+	proto.Merge(hidden, structpb.NewStringValue("{}"))
 	for name, test := range map[string]struct {
 		value any
 		want  string // a prefix of the result
@@ -60,7 +75,11 @@ func TestLost_finds_what_is_missing_in_the_JSON(t *testing.T) {
 		"in an embedded struct": {struct{ inner }{inner{bad}}, "inner.Text (string)"},
 		"in an array":           {[1]inner{{bad}}, "[0].Text (string)"},
 		"an error":              {map[string]any{"last": errors.New("away")}, "[key 1 of 1] (errors.errorString) has only fields that"},
+		"a message in a struct": {node{In: hidden}, "In (dynamicpb.Message) has only fields that"},
 
+		"that message alone":      {value: hidden},
+		"an empty message":        {value: node{In: used}},
+		"a copy of it":            {value: reflect.ValueOf(used).Elem().Interface()},
 		"bytes":                   {value: struct{ Raw []byte }{[]byte(bad)}},
 		"a replacement character": {value: loop},
 		"an escaped U+FFFD":       {value: node{In: json.RawMessage(`{"Text":"from \ufffd elsewhere"}`), Parent: loop}},

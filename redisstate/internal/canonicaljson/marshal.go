@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"reflect"
+	"slices"
 )
 
 // Marshal is json.Marshal, except that a protobuf message is encoded with protojson if
@@ -51,22 +52,18 @@ func plainBase64(data []byte) (decoded []byte, ok bool) {
 }
 
 var (
-	jsonMarshaler   = reflect.TypeFor[json.Marshaler]()
-	jsonUnmarshaler = reflect.TypeFor[json.Unmarshaler]()
-	textMarshaler   = reflect.TypeFor[encoding.TextMarshaler]()
-	textUnmarshaler = reflect.TypeFor[encoding.TextUnmarshaler]()
+	marshalers   = append(newerMarshalers, reflect.TypeFor[json.Marshaler](), reflect.TypeFor[encoding.TextMarshaler]())
+	unmarshalers = append(newerUnmarshalers, reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler]())
 )
 
 // marshalsItself reports whether encoding/json leaves the encoding to methods of t.
 func marshalsItself(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return t.Kind() != reflect.Interface && (p.Implements(jsonMarshaler) || p.Implements(textMarshaler))
+	return t.Kind() != reflect.Interface && slices.ContainsFunc(marshalers, reflect.PointerTo(t).Implements)
 }
 
 // unmarshalsItself reports whether encoding/json leaves the decoding to methods of t.
 func unmarshalsItself(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return p.Implements(jsonUnmarshaler) || p.Implements(textUnmarshaler)
+	return slices.ContainsFunc(unmarshalers, reflect.PointerTo(t).Implements)
 }
 
 // isEncoded reports whether encoding/json writes a field, or the fields of an embedded one.
