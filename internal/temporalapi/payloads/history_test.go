@@ -1,0 +1,46 @@
+package payloads
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.temporal.io/sdk/converter"
+)
+
+func TestBudget_starts_over_after_a_success_and_two_minutes_without_a_failure(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b, r := newHistoryBudget(), routeOf(t.Context(), order.Target)
+		for _, step := range []struct {
+			name            string
+			hasStored, fits bool
+			after           time.Duration
+		}{
+			{name: "the first payload", fits: true},
+			{name: "another master works", hasStored: true, after: 119 * time.Second},
+			{name: "the master still fails", hasStored: true, after: 119 * time.Second},
+			{name: "a long outage", after: time.Hour},
+			{name: "the next outage", hasStored: true, after: 121 * time.Second, fits: true},
+		} {
+			if step.hasStored {
+				b.noteStored()
+			}
+			<-time.After(step.after)
+			if got := b.takeInOutage(t.Context(), r, roomInHistory); got != step.fits {
+				t.Errorf("%s: got %t; want %t", step.name, got, step.fits)
+			}
+		}
+	})
+}
+
+func TestBudget_is_shared_by_payloads_whose_sender_is_unknown(t *testing.T) {
+	t.Parallel()
+	b := newHistoryBudget()
+	fits := func(child string) bool {
+		return b.takeInOutage(t.Context(), routeOf(t.Context(), converter.StorageDriverWorkflowInfo{WorkflowID: child}), roomInHistory)
+	}
+	if !fits("first") || fits("second") {
+		t.Error("want room for only the first child")
+	}
+}
