@@ -15,7 +15,7 @@ import (
 // the caller gets it. If Redis rejects a probe too, the error has the class Unavailable. That needs no Start of the
 // monitor. Add the hook after those that classify errors. After stop it does nothing.
 func ClassifyUnknownReplies(client redis.UniversalClient, monitor *Monitor, o Options) (stop func()) {
-	h := &unknownReplies{client: client, key: writtenKey{name: o.Space.Health(0)}}
+	h := &unknownReplies{client: client, key: writtenKey{space: o.Space}}
 	if o.Host {
 		h.onlyPrefix = o.Space.Namespace() + ":"
 	}
@@ -110,7 +110,7 @@ func (h *unknownReplies) probe(ctx context.Context) error {
 		return err
 	}
 	return cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
-		if err := master.Ping(ctx).Err(); rediserr.IsUnknownReply(err) {
+		if err := h.key.writeTo(ctx, cluster, master); rediserr.ReasonOf(err) == rediserr.ReasonRefused {
 			return err
 		}
 		return nil // a master that does not respond has not sent the reply

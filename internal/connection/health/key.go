@@ -1,0 +1,77 @@
+package health
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/keys"
+)
+
+// writtenKey is the key that probes write. It is safe for concurrent use.
+type writtenKey struct {
+	space       keys.Space
+	everWritten atomic.Bool
+}
+
+// write writes the key, and returns an error only if that concerns Redis as a whole.
+func (k *writtenKey) write(ctx context.Context, client redis.UniversalClient) error {
+	err := client.Set(ctx, k.space.Health(0), "", probeTTL).Err()
+	if err == nil {
+		k.everWritten.Store(true)
+		return nil
+	}
+	if !k.everWritten.Load() && rediserr.ReasonOf(err) == rediserr.ReasonDenied {
+		// The user's ACL rule may leave out this key, which says nothing about the others.
+		err = client.Ping(ctx).Err()
+	}
+	return ifOutage(err)
+}
+
+// writeTo is write for one master of a Cluster. That takes a key of its own slots: for others it replies with MOVED before it
+// checks its memory, disk or replicas.
+func (k *writtenKey) writeTo(ctx context.Context, cluster *redis.ClusterClient, master *redis.Client) error {
+	err := master.Set(ctx, k.nameOn(ctx, cluster, master), "", probeTTL).Err()
+	if rediserr.ReasonOf(err) == rediserr.ReasonDenied { // an ACL rule may allow only the usual key, and is checked before the slot
+		return k.write(ctx, master)
+	}
+	return ifOutage(err)
+}
+
+// maxNames is enough to find a key for nearly every master that has a single one of the 16,384 slots.
+const maxNames = 100_000
+
+// nameOn returns a key that belongs to a master, or else the usual one.
+func (k *writtenKey) nameOn(ctx context.Context, cluster *redis.ClusterClient, master *redis.Client) string {
+	for n := range maxNames {
+		owner, err := cluster.MasterForKey(ctx, k.space.Health(n))
+		if err != nil {
+			break
+		}
+		if owner == master {
+			return k.space.Health(n)
+		}
+	}
+	return k.space.Health(0)
+}
+
+// forEachMaster calls f for all masters concurrently, and returns the first error.
+func forEachMaster(ctx context.Context, cluster *redis.ClusterClient, f func(master *redis.Client) error) error {
+	// ForEachMaster reloads the slots first, perhaps from a silent master. It uses the known ones if that takes too long.
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout/4)
+	defer cancel()
+	return cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error { return f(master) })
+}
+
+// ifOutage returns the error of a probe's command if it concerns more than that command, and otherwise nil.
+func ifOutage(err error) error {
+	err = rediserr.AsOutage(err)
+	onlyThisCommand := rediserr.IsReply(err) && rediserr.Classify(context.Background(), err) == rediserr.Permanent
+	slotMoved := rediserr.ReasonOf(err) == rediserr.ReasonFailover
+	if onlyThisCommand || slotMoved {
+		return nil
+	}
+	return err
+}
