@@ -1,0 +1,27 @@
+package interceptors
+
+import (
+	"testing"
+	"time"
+
+	"go.temporal.io/sdk/temporal"
+)
+
+func TestDelayIfRequeued_looks_through_retryable_errors(t *testing.T) {
+	t.Parallel()
+	requeue := temporal.NewApplicationErrorWithOptions("", LockContended, temporal.ApplicationErrorOptions{NonRetryable: true, NextRetryDelay: time.Second})
+	for name, test := range map[string]struct {
+		err  error
+		want bool
+	}{
+		"bare":                     {err: requeue, want: true},
+		"wrapped":                  {err: temporal.NewApplicationErrorWithCause("", "Other", requeue), want: true},
+		"in a non-retryable error": {err: temporal.NewNonRetryableApplicationError("", "Other", requeue)},
+		"in a non-retryable type":  {err: temporal.NewApplicationErrorWithCause("", "Busy", requeue)},
+		"without a delay":          {err: temporal.NewNonRetryableApplicationError("", LockContended, nil)},
+	} {
+		if _, got := delayIfRequeued(test.err, &temporal.RetryPolicy{NonRetryableErrorTypes: []string{"Busy"}}); got != test.want {
+			t.Errorf("%s: got %t; want %t", name, got, test.want)
+		}
+	}
+}
