@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Runs the tests three times. The first run has the oldest Temporal, this machine's Redis and the libraries of
-# go.mod. The others have the newest Temporal and the newest libraries, with the newest Redis and the newest Valkey.
+# Runs the tests three times. The first run has the oldest Go and Temporal, this machine's Redis and the libraries of
+# go.mod. The others have the newest Go, Temporal and libraries, with the newest Redis and the newest Valkey.
 # micromamba installs from conda-forge each program whose path is not in NEWEST_REDIS, NEWEST_VALKEY
 # or NEWEST_TEMPORAL. The oldest Temporal is built from tools/temporal, unless OLDEST_TEMPORAL has its path.
+# Go downloads its own versions. NEWEST_GO names another one than the latest.
 # usage: scripts/versions.sh [PACKAGE...]   (from make; without packages, all modules)
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -60,12 +61,19 @@ newest_libraries() {
 	echo "$dir/newest/go.work"
 }
 
+# toolchain QUERY: prints the name of the latest version of Go that matches.
+toolchain() {
+	go list -m -f 'go{{.Version}}' "go@$1" || fail "could not look up go@$1; check GOPROXY"
+}
+
+old_go=$(toolchain "$(go list -m -f '{{.GoVersion}}' | cut -d . -f 1,2)")
+new_go=${NEWEST_GO:-$(toolchain latest)}
 own_redis=$(command -v redis-server) || fail "there is no redis-server on PATH; run make deps-test"
 redis=$(newest NEWEST_REDIS redis-server redis-server)
 valkey=$(newest NEWEST_VALKEY valkey-server valkey-server)
 temporal=$(newest NEWEST_TEMPORAL temporalio-cli temporal)
 old_temporal=$(oldest_temporal)
-workspace=$(newest_libraries)
+workspace=$(GOTOOLCHAIN=$new_go newest_libraries)
 
 flags=(-count=1 -tags integration -parallel 8)
 # The suite of Temporal's undocumented behavior runs by itself, since some of its tests are nightly ones.
@@ -82,11 +90,12 @@ export PATH=$dir/path:$PATH
 code=0
 summary=""
 
-# test_on REDIS TEMPORAL GOWORK: runs the tests, and adds a line to the summary.
+# test_on REDIS TEMPORAL GOWORK GO: runs the tests, and adds a line to the summary.
 test_on() {
 	ln -sf "$1" "$dir/path/redis-server"
+	local -x GOTOOLCHAIN=$4
 	local versions
-	versions="$("$dir/path/redis-server" --version | cut -d ' ' -f 1-3), $("$2" --version)"
+	versions="$(go env GOVERSION), $("$dir/path/redis-server" --version | cut -d ' ' -f 1-3), $("$2" --version)"
 	versions+=$(GOWORK=$3 go list -m -f $'\t{{.Path}} {{.Version}}' $LIBRARIES | sed '1s/^/\n/')
 	echo "== $versions"
 	local run=(env GOWORK="$3" TEMPORAL_REDIS_TEST_TEMPORAL_CLI="$2" .build/testservers) passed=true
@@ -100,8 +109,8 @@ test_on() {
 	fi
 }
 
-test_on "$own_redis" "$old_temporal" off
-test_on "$redis" "$temporal" "$workspace"
-test_on "$valkey" "$temporal" "$workspace"
+test_on "$own_redis" "$old_temporal" off "$old_go"
+test_on "$redis" "$temporal" "$workspace" "$new_go"
+test_on "$valkey" "$temporal" "$workspace" "$new_go"
 printf '\n%s' "$summary"
 exit $code

@@ -20,13 +20,14 @@ jobs:
       fail-fast: false
       matrix:
         target: [test, race-quick]
+        go: ["1.26", stable] # the oldest supported, and the newest
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: ${{ matrix.go }}
           cache-dependency-path: "**/go.sum"
       - run: make lint
         if: matrix.target == 'test' # the tests reuse what the linters have compiled
