@@ -55,8 +55,12 @@ var (
 	ErrInvalidOptions = errors.New("invalid options")
 )
 
-// Error is an error from Redis with the operation, the key family and the class of the
-// error; errors.As finds it. It wraps the client's own error.
+// Error is an error from Redis; errors.As finds it. It has these fields:
+//
+//	Op     string  the operation, such as "redisstate: get"
+//	Family string  the key family, such as "config", "lock" or "events"
+//	Class          what the error means; test for it with errors.Is and [ErrUnavailable] or [ErrDenied]
+//	Err    error   the error of go-redis, which it wraps
 type Error = rediserr.Error
 
 // Source errors, for errors.Is.

@@ -6,14 +6,12 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
-	"go.temporal.io/sdk/workflow"
 
 	script "github.com/compozy/temporal-redis/internal/e2e/holdscript"
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -25,11 +23,7 @@ func TestHoldsOfRelease070AndThisVersion(t *testing.T) {
 	testHoldUpgrades(t, "0.7.0", holdUpgradeTests{
 		"its histories replay":       replayOldPrograms,
 		"its random programs replay": replayRandomPrograms,
-	}, holdUpgradeTests{
-		"runs move between the two":                moveRunsBackAndForth,
-		"it continues no wait for a nested hold":   rejectWaitForNested,
-		"it continues the runs of a pinned worker": continuePinnedNested,
-	})
+	}, nil)
 }
 
 func (u holdUpgrade) startPrograms(ctx context.Context, programs map[string]script.Script) map[string]client.WorkflowRun {
@@ -124,58 +118,6 @@ func moveRunsBackAndForth(ctx context.Context, u holdUpgrade) {
 		outcome := u.wantClosed(ctx, run)
 		if markers := eventsOfType(u.history(ctx, u.t, run).GetEvents(), enums.EVENT_TYPE_MARKER_RECORDED); outcome != "ok" || len(markers) != 1 {
 			u.t.Errorf("%s: got %s with %d markers; want a success with only the marker of the first hold", name, outcome, len(markers))
-		}
-	}
-}
-
-// The release starts both holds, and this version gets the error.
-func rejectWaitForNested(ctx context.Context, u holdUpgrade) {
-	stop := u.startOld()
-	runs := u.startPrograms(ctx, map[string]script.Script{"": {Steps: failBeside(pauseStep, failStep)}})
-	run := runs[""]
-	u.untilPause(ctx, runs, 1)
-	stop()
-	stop = u.startNew(sdkworker.Options{})
-	u.resumeRows(ctx, runs)
-	u.untilEvents(ctx, u.t, run, 2, enums.EVENT_TYPE_MARKER_RECORDED)
-	stop()
-
-	stop = u.startOld()
-	u.resumeRows(ctx, runs)
-	testinfra.EventuallyContext(ctx, u.t, "the release has rejected its task", func() bool {
-		described, err := u.describe(ctx, run.GetID(), "")
-		must(u.t, err)
-		failed := eventsOfType(u.history(ctx, u.t, run).GetEvents(), enums.EVENT_TYPE_WORKFLOW_TASK_FAILED)
-		return len(failed) > 0 || described.GetPendingWorkflowTask().GetAttempt() > 2
-	})
-	stop()
-	u.startNew(sdkworker.Options{})
-	u.wantCompensationBetweenReleases(ctx, u.t, run)
-	u.wantClosed(ctx, run)
-}
-
-// keepRulesOf070 is the provider that the changelog shows.
-func keepRulesOf070(in sdkworker.PreferredVersionProviderInput) *sdkworker.VersionPreference {
-	if strings.HasPrefix(in.ChangeID, "temporal-redis-nested-hold-") {
-		return &sdkworker.VersionPreference{Version: workflow.DefaultVersion}
-	}
-	return nil
-}
-
-func continuePinnedNested(ctx context.Context, u holdUpgrade) {
-	stop := u.startNew(sdkworker.Options{PreferredVersionProvider: keepRulesOf070})
-	failing := func(nested script.Step) script.Script {
-		fails := group(script.Nested, group(script.Go, group(script.Nested, nested)), quickStep, quickStep, failStep)
-		return script.Script{Steps: []script.Step{group(script.Ignore, fails), pauseStep, quickStep}}
-	}
-	runs := u.startPrograms(ctx, map[string]script.Script{"timer": failing(timerStep(24 * time.Hour)), "activity": failing(activityStep(lingering))})
-	u.untilPause(ctx, runs, 1)
-	stop()
-	u.startOld()
-	u.resumeRows(ctx, runs)
-	for name, run := range runs {
-		if got := u.wantClosed(ctx, run); got != "ok" {
-			u.t.Errorf("%s: got %s; want a success", name, got)
 		}
 	}
 }

@@ -43,6 +43,8 @@ func newTally(t *testing.T, suite string, cases int) *Tally {
 // TallyFile is the environment variable that names a file to which each suite appends a line with
 // the number of passed cases, since go test does not show the logs of passed tests. Defaults to
 // none.
+//
+// Deprecated: Run go test with -v, or call [Tally.Kept].
 const TallyFile = "TEMPORAL_REDIS_TEST_TALLY"
 
 func appendLine(file, line string) error {
