@@ -2,10 +2,12 @@ package canonicaljson
 
 import (
 	"encoding/json"
+	"errors"
 	"reflect"
 	"testing"
 	"time"
 
+	openapi "github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv2/options"
 	failurepb "go.temporal.io/api/failure/v1" //nolint:depguard // only a sample of a protobuf message with a oneof
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
@@ -80,5 +82,18 @@ func TestMessages_are_shared_with_released_versions(t *testing.T) {
 	var back *durationpb.Duration
 	if err := Unmarshal([]byte(`{"seconds":3600,"of_a_later_schema":1}`), &back); err != nil || !proto.Equal(back, hour) {
 		t.Errorf("got %v, %v; want %v", back, err, hour)
+	}
+}
+
+func TestMessages_keep_a_Value_that_is_null(t *testing.T) {
+	t.Parallel()
+	want := &openapi.Swagger{Info: &openapi.Info{Extensions: map[string]*structpb.Value{"a": structpb.NewNullValue()}}}
+	text, err := Marshal(want)
+	var back *openapi.Swagger
+	if err := errors.Join(err, Unmarshal(text, &back)); err != nil || !proto.Equal(back, want) {
+		t.Errorf("got %v, %v from %s; want %v", back, err, text, want)
+	}
+	if mayHaveNulls(new(failurepb.Failure)) || mayHaveNulls(new(structpb.Struct)) {
+		t.Error("a message without such a field would be parsed twice")
 	}
 }
