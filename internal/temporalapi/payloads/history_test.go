@@ -11,7 +11,7 @@ import (
 func TestBudget_starts_over_after_a_success_and_two_minutes_without_a_failure(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		b, r := newHistoryBudget(), routeOf(t.Context(), order.Target)
+		b, r := newHistoryBudget(), route{sender: order.Target, target: callFor("child").Target}
 		for _, step := range []struct {
 			name            string
 			hasStored, fits bool
@@ -42,5 +42,27 @@ func TestBudget_is_shared_by_payloads_whose_sender_is_unknown(t *testing.T) {
 	}
 	if !fits("first") || fits("second") {
 		t.Error("want room for only the first child")
+	}
+}
+
+func TestBudget_bounds_what_a_workflow_keeps_and_sends(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		own, sent, next int
+		isForOther      bool
+	}{
+		"its own payloads":     {own: 1_500_000, sent: 1_000_000, next: 500_000},
+		"those for others":     {own: 1_000_000, sent: 1_500_000, next: 500_000, isForOther: true},
+		"both, for another":    {own: 2_000_000, next: 1_500_000, isForOther: true},
+		"both, for the sender": {sent: 2_000_000, next: 1_500_000},
+	} {
+		b := newHistoryBudget()
+		take := func(target string, bytes int) bool {
+			return b.takeInOutage(t.Context(), route{sender: order.Target, target: callFor(target).Target}, bytes)
+		}
+		target := map[bool]string{false: "order", true: "second child"}[test.isForOther]
+		if !take("order", test.own) || !take("first child", test.sent) || take(target, test.next+1) || !take(target, test.next) {
+			t.Errorf("%s: want room for exactly %d more bytes", name, test.next)
+		}
 	}
 }
