@@ -28,6 +28,7 @@ func TestRestoreFailure_undoes_what_an_interceptor_hides_from_a_retry(t *testing
 		"a replaced requeue":    {own: requeue, returned: errors.New("b"), attempts: 1, want: "Ours benign 1m0s"},
 		"a non-retryable error": {own: requeue, returned: temporal.NewNonRetryableApplicationError("", "Other", nil), want: "Other final"},
 		"a non-retryable type":  {own: requeue, returned: temporal.NewApplicationError("", "Busy"), want: "Busy"},
+		"a hidden final type":   {own: OwnFailure{Type: "Busy", RequeueDelay: time.Second}, returned: replaced, want: "Other benign 1s"},
 		"an unchanged outage":   {own: counted, returned: ours, want: "Ours benign"},
 		"a wrapped outage":      {own: counted, returned: temporal.NewApplicationErrorWithCause("", "Other", ours), want: "Other, Ours benign"},
 		"a replaced outage":     {own: counted, returned: replaced, attempts: 2, want: "Other, Ours benign"},
