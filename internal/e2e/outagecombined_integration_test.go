@@ -16,6 +16,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	redisoutage "github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
@@ -94,4 +95,26 @@ func TestOwnActivityGetsMoreTimeWhileRedisHangs(t *testing.T) {
 	id := s.saveAnyConfig(ctx, t).ID
 	s.proxy.BlackHolePresent(faultproxy.Both) // probes succeed on new connections, so the activity starts
 	must(t, s.run(ctx, t, pinTightly, id))
+}
+
+func TestCallInLineGetsMoreTimeAndHeartbeatsOnlyIfItNeedsThem(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL())
+	heartbeats := countRequests[*workflowservice.RecordActivityTaskHeartbeatRequest](t, s)
+	waits := make(chan time.Duration, 1)
+	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+		defer redisoutage.BeginLine(ctx)()
+		<-time.After(<-waits)
+		return nil
+	})
+	patient, hurried := attempts(1), tightAttempt()
+	patient.HeartbeatTimeout, hurried.HeartbeatTimeout = 30*time.Second, tight
+
+	waits <- 500 * time.Millisecond
+	must(t, s.run(ctx, t, callActivities, calls{Options: patient}))
+	if got := heartbeats.Load(); got > 0 {
+		t.Errorf("a short wait has sent %d heartbeats", got)
+	}
+	waits <- beyondTight
+	must(t, s.run(ctx, t, callActivities, calls{Options: hurried}))
 }

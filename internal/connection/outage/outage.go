@@ -10,6 +10,7 @@ import (
 type (
 	waitKey  struct{}
 	watchKey struct{}
+	lineKey  struct{}
 )
 
 // NewContext returns a context whose calls wait. A call that has failed passes its error to wait. wait blocks
@@ -36,9 +37,19 @@ func WithWatch(ctx context.Context, begin func() (end func())) context.Context {
 }
 
 // Begin reports the start of a call. Call end when it returns.
-func Begin(ctx context.Context) (end func()) {
-	if begin, ok := ctx.Value(watchKey{}).(func() func()); ok {
-		return begin()
+func Begin(ctx context.Context) (end func()) { return begin(ctx, watchKey{}) }
+
+// WithLineWatch is WithWatch for calls that wait behind others of their process. That can take long with a healthy Redis.
+func WithLineWatch(ctx context.Context, begin func() (end func())) context.Context {
+	return context.WithValue(ctx, lineKey{}, begin)
+}
+
+// BeginLine reports the start of such a wait.
+func BeginLine(ctx context.Context) (end func()) { return begin(ctx, lineKey{}) }
+
+func begin(ctx context.Context, key any) (end func()) {
+	if watch, ok := ctx.Value(key).(func() func()); ok {
+		return watch()
 	}
 	return func() {}
 }
