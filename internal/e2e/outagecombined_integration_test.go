@@ -3,11 +3,15 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/interceptor"
 	"go.temporal.io/sdk/temporal"
@@ -19,7 +23,7 @@ import (
 	redisoutage "github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -88,13 +92,37 @@ func pinTightly(ctx workflow.Context, id string) error {
 	return onlyError(activities.PinConfigs(workflow.WithActivityOptions(ctx, options), id))
 }
 
+// hangingOnce is a connection that delays the first request with a text, while the health monitor's probes pass.
+type hangingOnce struct {
+	net.Conn
+	text    string
+	isArmed *atomic.Bool
+}
+
+func (h hangingOnce) Write(request []byte) (int, error) {
+	if bytes.Contains(request, []byte(h.text)) && h.isArmed.Swap(false) {
+		<-time.After(beyondTight)
+	}
+	return h.Conn.Write(request)
+}
+
 func TestOwnActivityGetsMoreTimeWhileRedisHangs(t *testing.T) {
 	t.Parallel()
-	ctx, s := testContext(t), newCuttable(t, withoutNearCache, func(o *worker.Options) { o.Redis.ReadTimeout = beyondTight })
+	ctx, id, isArmed := testContext(t), newID(), new(atomic.Bool)
+	options := redistest.Shared(t).Options()
+	options.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		return hangingOnce{Conn: conn, text: id, isArmed: isArmed}, err
+	}
+	own := redis.NewClient(options)
+	t.Cleanup(func() { _ = own.Close() })
+	s := newSetup(t, "", withoutNearCache, func(o *worker.Options) { o.Redis.Client = own })
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(pinTightly) })
-	id := s.saveAnyConfig(ctx, t).ID
-	s.proxy.BlackHolePresent(faultproxy.Both) // probes succeed on new connections, so the activity starts
-	must(t, s.run(ctx, t, pinTightly, id))
+	s.save(ctx, t, redisstate.Entry{ID: id, Value: 1})
+	isArmed.Store(true)
+	if err := s.run(ctx, t, pinTightly, id); err != nil || isArmed.Load() {
+		t.Errorf("got %v; want a success after a request that hung", err)
+	}
 }
 
 func TestCallInLineGetsMoreTimeAndHeartbeatsOnlyIfItNeedsThem(t *testing.T) {
