@@ -8,6 +8,11 @@
 //	cuttable  a setup whose connection to Redis a test can cut
 //	operator  what the server reports about a pending activity, and what an operator can do to it
 //	process   workers in processes of their own, and a monitor of their critical sections
+//	jobs      activities with locks, limits and priorities, and records of their starts and overlaps
+//	holder    a workflow that runs steps inside a hold, and who holds a name
+//	scripts   steps for the workflow of package holdscript, and its worker
+//	replayer  recorded histories, their replay, and the events of a history
+//	releases  programs that are built with an earlier release
 //
 // Not for: behavior that a unit test can check.
 package e2e

@@ -29,6 +29,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -361,4 +362,26 @@ func (s *setup) hasMetric(t *testing.T, line string) bool {
 // logLines returns the lines of a log that match a pattern.
 func logLines(log *telemetrytest.Log, pattern string) []string {
 	return regexp.MustCompile(".*"+pattern+".*").FindAllString(log.String(), -1)
+}
+
+type stepConfig struct {
+	Text string `json:"text"`
+}
+
+func onlyError(_ any, err error) error { return err }
+
+func withExternalPayloads(o *worker.Options) { o.ExternalPayloads.MinBytes = 10_000 }
+
+// newSetupOn gives the plugin to the client, or only to the worker's options.
+func newSetupOn(t *testing.T, onClient bool, c client.Options, w *sdkworker.Options, options ...option) *setup {
+	t.Helper()
+	plugin := newPlugin(t, redistest.Shared(t).URL(), options...)
+	if onClient {
+		c.Plugins = []client.Plugin{plugin}
+	} else {
+		w.Plugins = []sdkworker.Plugin{plugin}
+	}
+	s := dialSetup(t, c)
+	s.plugin = plugin
+	return s
 }

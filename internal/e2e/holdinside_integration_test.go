@@ -23,18 +23,9 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	script "github.com/compozy/temporal-redis/internal/e2e/holdscript"
-	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 )
-
-// untilEvents waits until the history of a run has n events of a type.
-func (s *setup) untilEvents(ctx context.Context, t *testing.T, run client.WorkflowRun, n int, kind enums.EventType) {
-	t.Helper()
-	testinfra.EventuallyContext(ctx, t, "the history has "+kind.String(), func() bool {
-		return len(eventsOfType(s.history(ctx, t, run).GetEvents(), kind)) >= n
-	})
-}
 
 func TestAbandonedChildIsCanceledOnlyAsWithoutAHold(t *testing.T) {
 	t.Parallel()

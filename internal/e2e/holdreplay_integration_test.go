@@ -102,16 +102,6 @@ func TestRecordedHoldsReplay(t *testing.T) {
 	}
 }
 
-var (
-	quickStep = activityStep(script.Job{})
-	failStep  = script.Step{Op: script.Fail}
-)
-
-// callbackStep wakes the script from a callback that then blocks in a step.
-func callbackStep(blocks script.Step) script.Step {
-	return script.Step{Op: script.Callback, Job: script.Job{Takes: time.Millisecond}, Steps: []script.Step{blocks}}
-}
-
 // programRows are scripts whose commands depend on the order of coroutines, on nested holds, or on what the program's
 // interceptor does.
 func programRows() map[string]script.Script {

@@ -8,9 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -21,12 +19,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 )
-
-// payment is an activity that names what it needs.
-type payment struct {
-	Customer string // "": no lock
-	Limit    int    // of the provider; 0: none
-}
 
 func pay(ctx workflow.Context, p payment) error {
 	ctx = workflow.WithActivityOptions(ctx, attempts(1))
@@ -55,50 +47,6 @@ func servePayments(t *testing.T, redisURL string, workers int, charge func(conte
 		})
 	}
 	return all[0]
-}
-
-// overlaps counts the payments that run concurrently. Each waits until enough have overlapped.
-type overlaps struct {
-	enough  int
-	reached chan struct{} // closed when enough run concurrently
-
-	mu         sync.Mutex
-	all        gauge
-	byCustomer map[string]gauge
-}
-
-// gauge is a number of running payments, and its highest value.
-type gauge struct{ now, most int }
-
-func (g gauge) plus(change int) gauge {
-	return gauge{now: g.now + change, most: max(g.most, g.now+change)}
-}
-
-func newOverlaps(enough int) *overlaps {
-	return &overlaps{enough: enough, reached: make(chan struct{}), byCustomer: map[string]gauge{}}
-}
-
-func (o *overlaps) add(change int, customer string) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	mostBefore := o.all.most
-	o.all = o.all.plus(change)
-	o.byCustomer[customer] = o.byCustomer[customer].plus(change)
-	if mostBefore < o.enough && o.all.most == o.enough {
-		close(o.reached)
-	}
-}
-
-func (o *overlaps) charge(ctx context.Context, p payment) error {
-	o.add(+1, p.Customer)
-	defer o.add(-1, p.Customer)
-	select {
-	case <-o.reached:
-		<-time.After(20 * time.Millisecond) // so that an overlap would show
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("fewer than %d activities run concurrently", o.enough)
-	}
 }
 
 func (s *setup) payAll(ctx context.Context, t *testing.T, n int, of func(i int) payment) {

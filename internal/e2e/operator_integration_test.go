@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -106,4 +107,21 @@ func (s *setup) resetActivity(ctx context.Context, t *testing.T, run client.Work
 		Namespace: "default", Execution: executionOf(run), Activity: &workflowservice.ResetActivityRequest_Type{Type: "act"},
 	})
 	must(t, err)
+}
+
+// pending returns the pending activities of a run that meet a condition.
+func (s *setup) pending(ctx context.Context, t *testing.T, run client.WorkflowRun, holds func(*pendingActivity) bool) []*pendingActivity {
+	t.Helper()
+	described, err := s.describe(ctx, run.GetID(), run.GetRunID())
+	must(t, err)
+	return slices.DeleteFunc(described.GetPendingActivities(), func(a *pendingActivity) bool { return !holds(a) })
+}
+
+// untilAll waits until n pending activities of the run meet the condition.
+func (s *setup) untilAll(ctx context.Context, t *testing.T, run client.WorkflowRun, n int, holds func(*pendingActivity) bool) {
+	t.Helper()
+	testinfra.EventuallyContext(ctx, t, fmt.Sprint(n, " activities are in the wanted state"), func() bool {
+		<-time.After(50 * time.Millisecond) // the response is large
+		return len(s.pending(ctx, t, run, holds)) >= n
+	})
 }

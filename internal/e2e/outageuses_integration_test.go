@@ -75,8 +75,6 @@ func runUse(ctx workflow.Context, c useCall) error {
 	return callActivities(ctx, c.calls)
 }
 
-func onlyError(_ any, err error) error { return err }
-
 // cacheAndLockUses returns the uses of cached states and of the lock manager, by name.
 func cacheAndLockUses(ctx context.Context, t *testing.T, s *setup) map[string]use {
 	t.Helper()

@@ -104,20 +104,6 @@ func failWithoutLock(ctx context.Context) error {
 	return err
 }
 
-// newSetupOn gives the plugin to the client, or only to the worker's options.
-func newSetupOn(t *testing.T, onClient bool, c client.Options, w *sdkworker.Options, options ...option) *setup {
-	t.Helper()
-	plugin := newPlugin(t, redistest.Shared(t).URL(), options...)
-	if onClient {
-		c.Plugins = []client.Plugin{plugin}
-	} else {
-		w.Plugins = []sdkworker.Plugin{plugin}
-	}
-	s := dialSetup(t, c)
-	s.plugin = plugin
-	return s
-}
-
 func wantTaskEvents(t *testing.T, events []notifier.Event, want ...string) {
 	t.Helper()
 	var got []string

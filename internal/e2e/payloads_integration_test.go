@@ -18,7 +18,6 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 // project is a large argument, which would fill the history.
@@ -34,8 +33,6 @@ func registerEcho(r sdkworker.Registry) {
 	r.RegisterWorkflow(echoWorkflow)
 	register(r, "echo", func(_ context.Context, text string) (string, error) { return text, nil })
 }
-
-func withExternalPayloads(o *worker.Options) { o.ExternalPayloads.MinBytes = 10_000 }
 
 func TestLargePayloadsStayOutOfHistory(t *testing.T) {
 	t.Parallel()

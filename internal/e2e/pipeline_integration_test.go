@@ -21,10 +21,6 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-type stepConfig struct {
-	Text string `json:"text"`
-}
-
 // pipeline is the workflow of the recorded histories: a critical activity with a config, two
 // parallel activities whose results a selector takes, a timer, a local activity, and an
 // activity that fails. After a change, record the histories again.

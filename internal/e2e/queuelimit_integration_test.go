@@ -23,18 +23,6 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// limitedWorkers returns the setups of workers that share a task queue with a limit. Each has a plugin of its own.
-func limitedWorkers(t *testing.T, workers int, limit worker.Limit) (all []*setup) {
-	t.Helper()
-	queue, server := newID(), redistest.Shared(t)
-	for range workers {
-		s := newSetup(t, server.URL(), func(o *worker.Options) { o.QueueLimits = map[string]worker.Limit{queue: limit} })
-		s.queue = queue
-		all = append(all, s)
-	}
-	return all
-}
-
 // Workflows and activities share the task queue here, so the server offers eager activities.
 //
 // Promise: The backlog of a queue limit stays in Temporal, and costs no requests

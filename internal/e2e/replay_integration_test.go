@@ -3,31 +3,19 @@
 package e2e
 
 import (
-	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/google/uuid"
-	"go.temporal.io/api/history/v1"
-	"go.temporal.io/api/temporalproto"
-	"go.temporal.io/sdk/interceptor"
-	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-var record = flag.Bool("record", false, "record the golden histories again")
-
 // goldens are the recorded histories in testdata, with their workflows. Workers with and
 // without the plugin ran them. `make nightly` has more.
 var goldens = map[string]any{"with-plugin": pipeline, "without-plugin": pipeline}
-
-func goldenFile(name string) string { return filepath.Join("testdata", name+".json") }
 
 func TestGoldenHistoriesReplay(t *testing.T) {
 	t.Parallel()
@@ -62,17 +50,6 @@ func TestReplayDetectsAnotherWorkflow(t *testing.T) {
 	}
 }
 
-func newReplayer(t *testing.T, withPlugin bool, own ...interceptor.WorkerInterceptor) sdkworker.WorkflowReplayer {
-	t.Helper()
-	o := sdkworker.WorkflowReplayerOptions{Interceptors: own}
-	if withPlugin {
-		o.Plugins = []sdkworker.Plugin{newPlugin(t, "embedded://"+uuid.NewString())}
-	}
-	r, err := sdkworker.NewWorkflowReplayerWithOptions(o)
-	must(t, err)
-	return r
-}
-
 func recordPipeline(t *testing.T) {
 	t.Helper()
 	ctx := testContext(t)
@@ -84,11 +61,4 @@ func recordPipeline(t *testing.T) {
 	run = plain.start(ctx, t, pipeline, make([]redisstate.Ref, 3))
 	must(t, run.Get(ctx, nil))
 	writeGolden(t, "without-plugin", plain.history(ctx, t, run))
-}
-
-func writeGolden(t *testing.T, name string, h *history.History) {
-	t.Helper()
-	body, err := temporalproto.CustomJSONMarshalOptions{}.Marshal(h)
-	must(t, err)
-	must(t, os.WriteFile(goldenFile(name), append(body, '\n'), 0o600))
 }

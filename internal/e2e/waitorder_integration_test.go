@@ -5,115 +5,19 @@ package e2e
 import (
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	"go.temporal.io/sdk/activity"
-	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
-	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 )
-
-// job is one activity of runJobs.
-type job struct {
-	Name     string
-	Lock     string
-	Limits   map[string]int
-	Priority int
-	Options  *workflow.ActivityOptions // nil: one attempt
-}
-
-// jobsLike returns n jobs like j, with numbers after its name.
-func jobsLike(j job, n int) (jobs []job) {
-	for i := range n {
-		numbered := j
-		numbered.Name = fmt.Sprint(j.Name, i)
-		jobs = append(jobs, numbered)
-	}
-	return jobs
-}
-
-// runJobs is a workflow that runs its jobs concurrently.
-func runJobs(ctx workflow.Context, jobs []job) (err error) {
-	var results []workflow.Future
-	for _, j := range jobs {
-		results = append(results, workflow.ExecuteActivity(withJob(ctx, j), "job", j.Name))
-	}
-	for _, result := range results {
-		err = errors.Join(err, result.Get(ctx, nil))
-	}
-	return err
-}
-
-func withJob(ctx workflow.Context, j job) workflow.Context {
-	options := attempts(1)
-	if j.Options != nil {
-		options = *j.Options
-	}
-	options.Priority.PriorityKey = j.Priority
-	ctx = interceptors.WithTask(workflow.WithActivityOptions(ctx, options), j.Name)
-	if j.Lock != "" {
-		ctx = interceptors.WithLock(ctx, j.Lock)
-	}
-	for _, name := range slices.Sorted(maps.Keys(j.Limits)) { //workflowcheck:ignore
-		ctx = interceptors.WithLimit(ctx, name, j.Limits[name])
-	}
-	return ctx
-}
-
-func (s *setup) serveJobs(t *testing.T, o sdkworker.Options, code func(ctx context.Context, name string) error) sdkworker.Worker {
-	t.Helper()
-	return s.startWorker(t, o, func(r sdkworker.Registry) {
-		r.RegisterWorkflow(runJobs)
-		register(r, "job", code)
-	})
-}
-
-// starts is code that notes the order in which jobs start.
-type starts struct {
-	mu    sync.Mutex
-	names []string
-}
-
-func (s *starts) note(_ context.Context, name string) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.names = append(s.names, name)
-	return nil
-}
-
-func (s *starts) all() []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Clone(s.names)
-}
-
-// pending returns the pending activities of a run that meet a condition.
-func (s *setup) pending(ctx context.Context, t *testing.T, run client.WorkflowRun, holds func(*pendingActivity) bool) []*pendingActivity {
-	t.Helper()
-	described, err := s.describe(ctx, run.GetID(), run.GetRunID())
-	must(t, err)
-	return slices.DeleteFunc(described.GetPendingActivities(), func(a *pendingActivity) bool { return !holds(a) })
-}
-
-// untilAll waits until n pending activities of the run meet the condition.
-func (s *setup) untilAll(ctx context.Context, t *testing.T, run client.WorkflowRun, n int, holds func(*pendingActivity) bool) {
-	t.Helper()
-	testinfra.EventuallyContext(ctx, t, fmt.Sprint(n, " activities are in the wanted state"), func() bool {
-		<-time.After(50 * time.Millisecond) // the response is large
-		return len(s.pending(ctx, t, run, holds)) >= n
-	})
-}
 
 // Promise: The waiters of a worker get a lock or permit by priority, and then by age
 func TestWaitersStartByPriorityThenByAge(t *testing.T) {
