@@ -24,6 +24,7 @@ type doctorCommand struct {
 	speed    bool   // run a workflow
 	asJSON   bool
 	findings []finding
+	notes    []string // for standard error
 
 	limit *view.Limit // of the task queue; nil if no worker has one, or Redis cannot be read
 }
@@ -88,6 +89,9 @@ func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
 	if err := d.write(s.out); err != nil {
 		return err
 	}
+	for _, note := range d.notes {
+		_ = writeText(s.err, note)
+	}
 
 	if failed := d.failures(); failed > 0 {
 		return fmt.Errorf("%d of %d checks failed", failed, len(d.findings))
@@ -122,6 +126,15 @@ func (d *doctorCommand) addUnchecked(deployment, subject, remedy string) {
 	}
 	if !slices.Contains(d.findings, found) {
 		d.findings = append(d.findings, found)
+	}
+}
+
+// noteForAdministrator reports a check that needs a permission which workers should not have. That is no finding, because
+// a correct deployment would always have it.
+func (d *doctorCommand) noteForAdministrator(subject, permission string) {
+	note := "note: not checked: " + subject + "; unless Redis is managed, run doctor once as an administrator (" + permission + ")"
+	if !slices.Contains(d.notes, note) {
+		d.notes = append(d.notes, note)
 	}
 }
 

@@ -26,8 +26,7 @@ func checkDefaultUser(ctx context.Context, d *doctorCommand, master checkedMaste
 	replies, checked := dryRunAsDefault(ctx, master)
 	switch {
 	case !checked:
-		d.addUnchecked(master.deployment, "whether the user default would lose writes at a restart",
-			"unless Redis is managed, run doctor once as an administrator (+acl|dryrun)")
+		d.noteForAdministrator("whether the user default would lose writes at a restart", "+acl|dryrun")
 	case slices.ContainsFunc(replies, func(reply *redis.StringCmd) bool { return reply.Val() != "OK" }):
 		d.add(statusWarn, master.name, "users", "the user default may not write the plugin's keys, so a restart of some versions "+
 			"loses the writes of scripts and transactions; on all servers, use the rule: user default off ~* &* +@all (docs/acl.md)")

@@ -4,6 +4,7 @@ package main
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -31,6 +32,9 @@ func TestDoctor_warns_of_a_master_that_accepts_writes_without_its_replicas(t *te
 				t.Fatalf("got %d replicas, %v; want 1", replicas, err)
 			}
 			code, found := runDoctor(t, map[string]string{"REDIS_URL": master.URL()})
+			if f := found["configs unknown"]; strings.Contains(f.Text, "min-replicas") {
+				t.Errorf("got %+v; want no finding for a check that only administrators can run", f)
+			}
 			if test.warning != "" {
 				wantFinding(t, found, "configs failover", statusWarn, test.warning)
 			} else if f, warns := found["configs failover"]; warns {
