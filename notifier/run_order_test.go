@@ -1,12 +1,14 @@
 package notifier
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
@@ -148,14 +150,68 @@ func TestObservers_show_a_run_that_Temporal_has_deleted_as_unknown(t *testing.T)
 	deleted.Time, own.Time = time.Now().Add(-time.Minute), time.Now().Add(-time.Hour)
 	mustPublish(t, f.publisher, deleted, own)
 	mustFlush(t, f.publisher)
-	source := new(fakeSource)
+	source := sourceOfOne{inRun(1, final("known", "", StatusCanceled))}
 	overview := f.open(OverviewOptions{StatusSource: source})
-	f.waitFor(overview, map[string]string{"deleted": "RUNNING " + reasonMissing, "own": "RUNNING "})
+	ask := func(id string) {
+		overview.mu.Lock()
+		w := overview.workflows[id]
+		overview.mu.Unlock()
+		overview.ask(w, Outage{})
+	}
+	ask("deleted") // the source has found no id yet, so it may not know how ids are mapped
+	f.waitFor(overview, map[string]string{"deleted": "RUNNING ", "own": "RUNNING "})
+
+	f.publish("known", inRun(1, begins))
+	testinfra.Eventually(t, "a third workflow is listed", func() bool { return len(overview.Summaries()) == 3 })
+	for _, id := range []string{"known", "deleted", "own"} {
+		ask(id)
+	}
+	f.waitFor(overview, map[string]string{"deleted": "RUNNING " + reason.NotFound, "own": "RUNNING ", "known": "CANCELED "})
 	var w Workflow
 	applyUntil(t, mustSubscribe(t, f.hub, "deleted", WithStatusSource(source)), &w, func(Event) bool { return w.isUnknown() })
 
 	f.publish("deleted", inRun(1, charges)) // so the source queries the wrong server
-	f.waitFor(overview, map[string]string{"deleted": "RUNNING charge", "own": "RUNNING "})
+	f.waitFor(overview, map[string]string{"deleted": "RUNNING charge", "own": "RUNNING ", "known": "CANCELED "})
+}
+
+// sourceOfOne is a StatusSource that knows one workflow id.
+type sourceOfOne struct{ state Event }
+
+func (s sourceOfOne) States(_ context.Context, workflowID string) ([]Event, error) {
+	if workflowID != s.state.WorkflowID {
+		return nil, nil
+	}
+	return []Event{s.state}, nil
+}
+
+func TestSource_reports_a_termination_unless_Temporal_has_started_a_later_run(t *testing.T) {
+	t.Parallel()
+	own := Event{RunID: "import-7", TaskID: "upload", Status: StatusRunning}
+	for name, test := range map[string]struct {
+		later   []Event
+		wantEnd bool
+	}{
+		"an own run":                   {later: []Event{own}, wantEnd: true},
+		"a later run, then an own run": {later: []Event{inRun(2, begins), own}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newOverviewTest(t)
+			f.hub.options.StatusEvery = 5 * time.Millisecond
+			f.publish("w", append([]Event{inRun(1, begins)}, test.later...)...)
+			source := new(fakeSource)
+			source.set(inRun(1, final("w", "", StatusFailed)))
+			s := mustSubscribe(t, f.hub, "w", WithStatusSource(source))
+			var w Workflow
+			applyUntil(t, s, &w, func(ev Event) bool { return ev.RunID == own.RunID })
+			if test.wantEnd {
+				applyUntil(t, s, &w, func(Event) bool { return w.Failed() })
+			}
+			source.awaitPolls(t)
+			source.awaitPolls(t)
+			wantNoEvent(t, s)
+		})
+	}
 }
 
 func TestRunOrder_lets_a_sighting_correct_only_guesses_about_runs_of_Temporal(t *testing.T) {

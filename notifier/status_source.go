@@ -120,10 +120,6 @@ func (a answer) sighting() sighting {
 	return sighting{}
 }
 
-// reasonMissing is the Reason of an open run whose workflow id Temporal does not know. That is no end, since the source
-// may query the wrong server.
-const reasonMissing = reason.Unknown + "not found in Temporal (deleted, or in another cluster)"
-
 // statesOfMissingRun returns what an empty answer means for an open run. It means nothing unless Temporal has created the run.
 func statesOfMissingRun(workflowID, runID string, created time.Time) []Event {
 	if created.IsZero() {
@@ -131,7 +127,7 @@ func statesOfMissingRun(workflowID, runID string, created time.Time) []Event {
 	}
 	return []Event{{
 		Kind: KindStatus, WorkflowID: workflowID, RunID: runID,
-		Status: StatusRunning, Reason: reasonMissing, Origin: OriginSource, Time: time.Now().UTC(),
+		Status: StatusRunning, Reason: reason.NotFound, Origin: OriginSource, Time: time.Now().UTC(),
 	}}
 }
 
