@@ -4,11 +4,15 @@ package browser
 
 import (
 	"errors"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"sync/atomic"
 	"testing"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/notifier/web"
 )
 
@@ -47,4 +51,41 @@ func TestPage_says_why_it_cannot_reconnect(t *testing.T) {
 	page.waitForText("#banner", "no longer logged in")
 	status.Store(0)
 	page.waitUntil("document.querySelector('#banner').innerText === ''")
+}
+
+func TestPage_and_recipe_recover_from_an_outage_behind_Authorize(t *testing.T) {
+	s := newScene(t)
+	order := s.start("order", "Order", "", 1)
+	s.flush()
+	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
+	noError(t, err)
+	var isDown atomic.Bool
+	var failedChecks atomic.Int32 // the recipe requests /workflow after each error response
+	live, err := web.NewHandler(hub, web.Options{Authorize: func(r *http.Request, _ string) error {
+		if r.URL.Path == "/workflow" {
+			failedChecks.Add(1)
+		}
+		if isDown.Load() {
+			return &net.OpError{Op: "dial", Err: errors.New("the database is down")}
+		}
+		return nil
+	}})
+	noError(t, err)
+	server := httptest.NewServer(http.StripPrefix("/live", live))
+	t.Cleanup(server.Close)
+	recipe, err := os.ReadFile("../examples/service/watch.js")
+	noError(t, err)
+	page := openPage(t, server.URL+"/live/?workflow=order")
+	page.run(string(recipe) + `watch('order', event => { window.last = event.status }).catch(() => { window.last = 'rejected' })`)
+	page.waitUntil(`window.last === 'RUNNING'`)
+	page.waitForText("#name", "order")
+
+	isDown.Store(true)
+	server.CloseClientConnections() // the streams would end within a minute
+	page.waitForText("#banner", "cannot be checked")
+	testinfra.Eventually(t, "the recipe tries again", func() bool { return failedChecks.Load() > 1 })
+	order.done(0, 1, "charge").status(1, notifier.StatusSuccess, "")
+	isDown.Store(false)
+	page.waitUntil(`window.last === 'SUCCESS' && document.querySelector('#banner').innerText === ''`)
+	page.waitForText("#detail", "charge")
 }
