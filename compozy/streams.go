@@ -52,12 +52,6 @@ func NewStreamPublisher[ID ~string, E, V any](
 	return &StreamPublisher[ID, E, V]{log: private.Of(publisher).Stream, hub: hub, options: o}
 }
 
-// streamed is the data of an event that the adapter published.
-type streamed struct {
-	Type string          `json:"stream_type"`
-	Data json.RawMessage `json:"data"`
-}
-
 // liveEnvelope is the JSON of Compozy's streaming.Envelope, without the id that the log adds.
 type liveEnvelope struct {
 	ExecID    string          `json:"exec_id"`
@@ -68,6 +62,9 @@ type liveEnvelope struct {
 
 // Publish appends an event to the execution's log, and publishes it on Channel and on workflow:<id>. Errors:
 // Compozy's for a missing id or type, and those of [notifier.BackgroundPublisher.Append].
+//
+// At the start of an outage, a call or two may wait for Redis. Further calls for the same master fail immediately with
+// [notifier.ErrUnavailable], until a second after its recovery at most. Their events are not sent later.
 func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, event E) (V, error) {
 	var none V
 	kind, data := p.options.Event(event)
@@ -82,7 +79,7 @@ func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, even
 	if err != nil {
 		return none, fmt.Errorf("streaming: marshal payload: %w", err)
 	}
-	body, err := json.Marshal(streamed{Type: kind, Data: payload})
+	body, err := json.Marshal(streamlog.Data{Type: kind, Data: payload})
 	if err != nil {
 		return none, fmt.Errorf("streaming: marshal payload: %w", err)
 	}
@@ -116,7 +113,7 @@ func (p *StreamPublisher[ID, E, V]) Replay(ctx context.Context, execID ID, after
 
 func envelopeOf[ID ~string](execID ID, ev notifier.Event) Envelope[ID] {
 	e := Envelope[ID]{ID: ev.ID, ExecID: execID, Type: string(ev.Kind), Timestamp: ev.Time}
-	var s streamed
+	var s streamlog.Data
 	err := json.Unmarshal(ev.Data, &s)
 	if err == nil && ev.Kind == notifier.KindProgress && s.Type != "" { // the adapter published it
 		e.Type, e.Data = s.Type, s.Data

@@ -43,6 +43,9 @@ if check_permissions == '1' and redis.acl_check_cmd then
 		end
 	end
 end
+if count == 0 then -- a probe, which only shows that Redis runs this script
+	return {0, 0, 0, 0}
+end
 
 local known = call('GET', seq)
 local before = tonumber(known or seed)
@@ -52,7 +55,7 @@ local begun, bodies, last = false, {}, nil
 for i = 1, count do
 	local body, run, score, task = unpack(ARGV, 4 * i + 5, 4 * i + 8)
 	bodies[i] = body
-	if run ~= last then
+	if run ~= last and not stream then -- a stream event starts no run
 		begun, last = redis.pcall('HSETNX', details, 'r:' .. run, id(before + i)) ~= 0 or begun, run
 	end
 	if score == 'p' then
