@@ -2,24 +2,29 @@ package compozy_test
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/log"
+	"go.temporal.io/sdk/workflow"
 
+	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/compozy"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/notifier"
-	"github.com/compozy/temporal-redis/redisstate"
-	"github.com/compozy/temporal-redis/worker"
 )
 
 // These stand in for the engine's types.
 type (
-	Task  struct{ Prompt string }
+	Task  struct{ ID, Prompt string }
 	Mutex interface {
 		Resource() string
 		Release(ctx context.Context) error
@@ -28,25 +33,50 @@ type (
 	Receipt struct{ Kind, JSON string }
 )
 
+// engineOptions has step 3 of docs/compozy.md.
+func engineOptions(url string, registry *prometheus.Registry) temporalredis.Options {
+	shown := interceptors.Policy{Status: interceptors.On}
+	options := temporalredis.Options{
+		Redis:         temporalredis.RedisOptions{URL: url},
+		Registerer:    registry,
+		Events:        notifier.PublisherOptions{MaxDataBytes: 1 << 20}, // events carry whole outputs
+		DefaultPolicy: interceptors.Policy{Pause: interceptors.On, Status: interceptors.Off},
+		Policies: map[string]interceptors.Policy{
+			"ExecuteBasicTask": shown, "ExecuteSubtask": shown, "ExecuteRouterTask": shown, "ExecuteMemoryTask": shown,
+			"ExecuteAggregateTask": shown, "ExecuteSignalTask": shown, "ExecuteWaitTask": shown,
+		},
+	}
+	return options
+}
+
+// taskExecID has step 7: all attempts of an activity get the same id.
+func taskExecID(ctx context.Context) string {
+	info := activity.GetInfo(ctx)
+	sum := sha256.Sum256([]byte(info.WorkflowExecution.RunID + "/" + info.ActivityID))
+	return hex.EncodeToString(sum[:20]) // Compozy needs a KSUID: pass these 20 bytes to ksuid.FromBytes
+}
+
+// runTask has step 8: status events have the task's name instead of the activity's type.
+func runTask(ctx workflow.Context, config Task) error {
+	ctx = temporalredis.WithTask(ctx, config.ID)
+	return workflow.ExecuteActivity(ctx, "ExecuteBasicTask").Get(ctx, nil)
+}
+
 // An engine gives the plugin to its Temporal client, and gets its config store, locks and streams from the plugin.
 func Example() {
 	ctx := context.Background()
-	plugin, err := worker.NewPlugin(worker.Options{
-		Redis: redisstate.Options{URL: "embedded://engine"}, // in production, the URL of your Redis
-		// Tasks wait for Redis before their code starts.
-		DefaultPolicy: interceptors.Policy{Pause: interceptors.On},
-		// Stream events carry whole outputs.
-		Events: notifier.PublisherOptions{MaxDataBytes: 1 << 20},
-	})
+	registry := prometheus.NewRegistry() // the one that the engine serves
+	plugin, err := temporalredis.NewPlugin(engineOptions("embedded://engine", registry))
 	check(err)
 
-	// Create the client first: its namespace names the keys. This example has no server, so it does not call Dial.
+	// Step 4. Create the client first: its namespace names the keys. This example has no server, so it does not call Dial.
 	temporal, err := client.NewLazyClient(client.Options{
 		Plugins: []client.Plugin{plugin},
 		Logger:  log.NewStructuredLogger(slog.Default()),
 	})
 	check(err)
 
+	// Step 5: the adapters.
 	store, err := plugin.Store(ctx)
 	check(err)
 	configs := compozy.NewConfigStore(store, compozy.Options[Task]{})
@@ -64,7 +94,14 @@ func Example() {
 		Envelope: func(e compozy.Envelope[string]) Receipt { return Receipt{Kind: e.Type, JSON: string(e.Data)} },
 	})
 
-	// The engine's code calls them as it called its own.
+	// Step 6: the routers subscribe on the plugin's Redis.
+	redis, _, err := plugin.Redis(ctx)
+	check(err)
+	router := redis.Subscribe(ctx, streams.Channel("task-1"))
+	_, err = router.Receive(ctx) // the confirmation
+	check(err)
+
+	// The engine's code calls the adapters as it called its own.
 	check(configs.Save(ctx, "task-1", &Task{Prompt: "Say hello."}))
 	task, err := configs.Get(ctx, "task-1")
 	check(err)
@@ -79,6 +116,22 @@ func Example() {
 	check(err)
 	fmt.Println("stream:", receipt.Kind, receipt.JSON)
 
+	// Step 9: the router gets the token, and the engine's registry has the metrics.
+	message, err := router.ReceiveMessage(ctx)
+	check(err)
+	var live struct{ Data string }
+	check(json.Unmarshal([]byte(message.Payload), &live))
+	fmt.Println("live:", live.Data)
+	check(router.Close())
+
+	metrics, err := registry.Gather()
+	check(err)
+	for _, metric := range metrics {
+		if strings.HasPrefix(metric.GetName(), "redis_cache_hits") {
+			fmt.Println("metric:", metric.GetName())
+		}
+	}
+
 	_, err = streams.Publish(ctx, "task-1", Chunk{Text: strings.Repeat("A long output. ", 10_000)})
 	check(err)
 
@@ -91,6 +144,8 @@ func Example() {
 	// config: Say hello.
 	// lock: memory/chat-7
 	// stream: chunk "Hello."
+	// live: Hello.
+	// metric: redis_cache_hits
 }
 
 func check(err error) {
