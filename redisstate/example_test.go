@@ -207,7 +207,7 @@ func ExampleCache() {
 	cache, err := redisstate.NewCache(conn.Client(), redisstate.CacheOptions[state]{
 		Kind: "workflow",
 		Load: func(_ context.Context, id string) (state, error) {
-			return table[id], nil
+			return table[id], nil // give a real query a timeout: the context lacks the caller's deadline
 		},
 	}, options)
 	if err != nil {

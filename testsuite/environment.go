@@ -59,7 +59,7 @@ func NewActivityEnvironment(t testing.TB, o Options) *ActivityEnvironment {
 
 // SetCall makes the following activities run as if a workflow had scheduled
 // them with interceptors.WithConfig, WithTask and WithPolicy. A zero ref means
-// no config.
+// no config. SetCall and SetHeader replace each other.
 func (e *ActivityEnvironment) SetCall(ref redisstate.Ref, taskID string, p interceptors.Policy) {
 	e.t.Helper()
 	header, err := interceptors.Header(ref, taskID, p)

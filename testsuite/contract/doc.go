@@ -1,6 +1,8 @@
 // Package contract tests the promises of [redisstate.ConfigStore], [locking.LockManager] and
 // [notifier.Publisher] with [notifier.Subscriber] on any implementation: those of this module, on an embedded
-// Redis and on redis-server, or your own.
+// Redis and on redis-server, or your own store or publisher. Only this module can create leases and subscriptions, so a
+// lock manager or subscriber of yours has to wrap one of this module. To test code that takes a lock, use a plugin with
+// the URL embedded:// instead.
 //
 //	func TestMyRedis(t *testing.T) {
 //		contract.LockManager(t, func(tb testing.TB) contract.LockManagerBackend {
