@@ -55,8 +55,10 @@ func TestStream_is_listed_only_if_its_id_has_other_events(t *testing.T) {
 	stream("stream", "before", "after")
 	wantActive("after", "before")
 
-	_, err := f.redis.ZAdd(f.hub.log.space.Active(), float64(time.Now().UnixMilli()), "indexed") // as earlier releases do
-	testinfra.Must(t, err)
+	// Earlier releases add streams to the index. The time makes this event news for the next overview.
+	mustPublish(t, f.publisher, Event{Kind: KindProgress, WorkflowID: "indexed", Data: tokenData, Time: time.Now().Add(time.Hour)})
+	mustFlush(t, f.publisher)
+	wantActive("after", "before", "indexed")
 	late := f.open(options)
 	stream("stream", "indexed")
 	f.publish("ended", succeeds)
