@@ -75,7 +75,7 @@ func jsonFields(t *testing.T) (lines []string) {
 	for subject, source := range map[string]string{
 		"temporal-redis": sourceOf(t, "cmd/temporal-redis/*"),
 		"badger2redis":   sourceOf(t, "migrate/badger2redis/*"),
-		"events":         sourceOf(t, "notifier/*", "activities/progress", "compozy/*"),
+		"events":         sourceOf(t, "notifier/*", "activities/progress", "compozy/*", "internal/bridge/streamlog/*"),
 		"web":            sourceOf(t, "notifier/web/handler*"),
 	} {
 		for _, declaration := range structType.FindAllStringSubmatch(source, -1) {
