@@ -88,7 +88,9 @@ func (f *fleet) startWorker() (stop func()) {
 	c, err := client.Dial(client.Options{HostPort: f.temporal, Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin}})
 	noError(f.t, err)
 	w := sdkworker.New(c, f.name, sdkworker.Options{
-		DeadlockDetectionTimeout: time.Minute, WorkerStopTimeout: time.Minute, MaxHeartbeatThrottleInterval: time.Second,
+		DeadlockDetectionTimeout: time.Minute, WorkerStopTimeout: time.Minute,
+		// This is also the timeout of a heartbeat's request, after which the SDK cancels the activity.
+		MaxHeartbeatThrottleInterval: heartbeatTimeout / 2,
 	})
 	w.RegisterWorkflow(runBatch)
 	w.RegisterActivityWithOptions(withHeartbeats(f.code), activity.RegisterOptions{Name: "call"})
@@ -112,11 +114,13 @@ type batch struct {
 	Permits int
 }
 
+const heartbeatTimeout = 20 * time.Second
+
 func runBatch(ctx workflow.Context, b batch) (err error) {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 		StartToCloseTimeout: 10 * time.Minute,
 		// A stalled server can lose a task as it hands it out. Only a timeout brings that task back.
-		HeartbeatTimeout: 20 * time.Second, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 2},
+		HeartbeatTimeout: heartbeatTimeout, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 2},
 	})
 	if b.Lock != "" {
 		ctx = interceptors.WithLock(ctx, b.Lock)
