@@ -4,6 +4,7 @@ package locking
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -26,7 +27,7 @@ func TestPromise_a_lease_ends_before_another_holds_it(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, masters)
 			clients, proxies := s.behindProxies(t)
-			first := acquire(t, openOn(t, shortLeases, clients...), "r")
+			first := acquireShortest(t, openOn(t, shortLeases, clients...), "r")
 			for _, proxy := range proxies {
 				proxy.BlackHole(faultproxy.Both)
 			}
@@ -150,5 +151,17 @@ func TestPromise_a_restarted_master_has_no_vote(t *testing.T) {
 				wantQuarantine(t, err)
 			}
 		})
+	}
+}
+
+// acquireShortest returns a lease with the shortest TTL that the machine allows: a request has only half of that time.
+func acquireShortest(t *testing.T, m *Manager, resource string) *Lease {
+	t.Helper()
+	for ttl := shortLeases.TTL; ; ttl *= 2 {
+		lease, err := m.Acquire(t.Context(), resource, WithTTL(ttl))
+		if !errors.Is(err, ErrUnavailable) || ttl/2 >= opTimeout {
+			must(t, err)
+			return lease
+		}
 	}
 }

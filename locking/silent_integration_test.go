@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
-// Each round is a split vote, then a wait for a release. A wait for the silent master's reply would take at
-// least undoWait in each round, and one for its wake-up maxBlock.
+// A wait for the silent master's reply would take at least undoWait in each split vote, and one for its wake-up
+// maxBlock in each hand-over.
 func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 	t.Parallel()
 	for silent := range 3 { // one of them is the home of the resource
@@ -23,19 +25,21 @@ func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 			defer func() { _ = s[silent].Resume() }()
 			answering := s[(silent+1)%3].ControlClient(t)
 
-			fastestSplit, fastestHandOver := testTimeout, testTimeout
-			for range 5 {
-				fastestSplit = min(fastestSplit, timeSplitVote(t, waiter, answering))
-				fastestHandOver = min(fastestHandOver, timeHandOver(t, holder, waiter))
-			}
-			if fastestSplit >= undoWait {
-				t.Errorf("the fastest refusal took %v; want less than %v", fastestSplit, undoWait)
-			}
-			if fastestHandOver >= maxBlock/2 {
-				t.Errorf("the fastest hand-over took %v; want less than %v", fastestHandOver, maxBlock/2)
-			}
+			wantFastestBelow(t, "refusal", undoWait, func() time.Duration { return timeSplitVote(t, waiter, answering) })
+			wantFastestBelow(t, "hand-over", maxBlock/2, func() time.Duration { return timeHandOver(t, holder, waiter) })
 		})
 	}
+}
+
+// wantFastestBelow shows that an operation has no wait of the given length. A busy machine only adds time, so one
+// shorter measurement proves that.
+func wantFastestBelow(t *testing.T, what string, limit time.Duration, measure func() time.Duration) {
+	t.Helper()
+	fastest := testTimeout
+	testinfra.Eventually(t, fmt.Sprintf("a %s takes less than %v", what, limit), func() bool {
+		fastest = min(fastest, measure())
+		return fastest < limit
+	}, func() string { return fmt.Sprint("the fastest took ", fastest) })
 }
 
 // timeSplitVote returns how long it takes to request "r" and to undo that, while one master rejects it.
@@ -55,12 +59,12 @@ func timeSplitVote(t *testing.T, m *Manager, refusingMaster *redis.Client) time.
 	return took
 }
 
-// timeHandOver returns the time from a release of "r" until a waiter has had it.
+// timeHandOver returns how long a waiter needs for "r", if the holder releases it as soon as the wait starts.
 func timeHandOver(t *testing.T, holder, waiter *Manager) time.Duration {
 	t.Helper()
 	lease := acquire(t, holder, "r")
+	began := time.Now() // before the waiter blocks, so that a stall cannot shorten what is measured of its wait
 	granted := startWaiter(t, waiter, "r")
-	began := time.Now()
 	release(t, lease)
 	must(t, <-granted)
 	return time.Since(began)

@@ -3,11 +3,15 @@
 package redisstate_test
 
 import (
+	"cmp"
+	"context"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
@@ -35,7 +39,7 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 		},
 		// A server without TLS waits for the rest of what it reads as a command.
 		"TLS to a plain server": {
-			redisstate.Options{URL: "rediss://" + plain.Addr(), DialTimeout: time.Second}, redisstate.ErrUnavailable,
+			redisstate.Options{URL: "rediss://" + plain.Addr(), DialTimeout: redisstate.DefaultDialTimeout, MaxRetries: -1}, redisstate.ErrUnavailable,
 			"if this port does not use TLS, use redis://",
 		},
 		"plain to a TLS server": {
@@ -44,10 +48,27 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			// On a busy machine, a timeout would hide the cause.
+			test.o.DialTimeout = cmp.Or(test.o.DialTimeout, time.Minute)
+			test.o.ReadTimeout, test.o.WriteTimeout = time.Minute, time.Minute
 			conn, _ := newConn(t, test.o)
+			conn.Client().AddHook(withoutDeadline{})
 			wantRemedy(t, conn.Check(t.Context()), test.want, test.message)
 		})
 	}
+}
+
+// withoutDeadline is a hook that frees commands from the deadlines of their contexts.
+type withoutDeadline struct{}
+
+func (withoutDeadline) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (withoutDeadline) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error { return next(context.WithoutCancel(ctx), cmd) }
+}
+
+func (withoutDeadline) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
 }
 
 // install writes a server's certificate, key and authority over the files of a client, with a byte-order mark.
