@@ -4,11 +4,15 @@ package locking
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -164,12 +168,26 @@ func TestHoldersAreAllHoldsOfALimit(t *testing.T) {
 	})
 }
 
-// This reads 20,000 permits within the timeout of one request, so it has only one master.
 func TestHoldersDoesNotReadEachPermitOfAHugeLimit(t *testing.T) {
 	t.Parallel()
-	m := startMasters(t, 1).open(t, longLeases)
-	g := keep(t, m, aClaim, WithPlaces(4))
-	holders, err := m.holds().Holders(t.Context(), aClaim.Name, 1<<30)
+	s := startMasters(t, 1)
+	g := keep(t, s.open(t, longLeases), aClaim, WithPlaces(4))
+
+	// This client ignores the deadlines of contexts, so the bound is a count and not a time.
+	client := redis.NewClient(&redis.Options{Addr: s[0].Addr(), ReadTimeout: testTimeout})
+	t.Cleanup(func() { _ = client.Close() })
+	const maxReads = 2 * maxCountedPermits // the batch with the hold, and a free one
+	reads := 0
+	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		if cmds[0].Name() == "get" {
+			reads += len(cmds)
+		}
+		if reads > maxReads {
+			return fmt.Errorf("got %d reads; want at most %d", reads, maxReads)
+		}
+		return send(context.WithoutCancel(ctx), cmds)
+	}))
+	holders, err := openOn(t, longLeases, client).holds().Holders(t.Context(), aClaim.Name, 1<<30)
 	must(t, err)
 	if len(holders) != 1 || holders[0].Grant != g {
 		t.Errorf("got %+v; want %v", holders, g)
@@ -313,4 +331,65 @@ func TestHoldIsNotRestoredOverANewerOne(t *testing.T) {
 	keys := []string{m.space.Hold("r", aClaim.ID), m.space.Lock("r")}
 	must(t, holdScript.Run(t.Context(), control, keys, "restore", holdTTL.Milliseconds(), old.Token, oldValue, old.Fence).Err())
 	must(t, checkHold(t.Context(), m, next, g))
+}
+
+func TestHoldReleaseWakesAWaiterOnlyIfItFreesSomething(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	client := dial(t, s[0].Addr())
+	var scripts int
+	var woken []any // the queues
+	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		switch cmds[0].Name() {
+		case "evalsha":
+			scripts++
+		case "zadd":
+			woken = append(woken, cmds[0].Args()[1])
+		}
+		return send(ctx, cmds)
+	}))
+	holder, releaser := s.open(t, longLeases), openOn(t, longLeases, client)
+	for name, test := range map[string]struct {
+		kind                 Option
+		isUnreported, isGone bool
+		wantScripts          int
+		wantErr              error
+	}{
+		"a lock":              {wantScripts: 1},
+		"a permit":            {kind: WithPlaces(2), wantScripts: 1},
+		"an unreported grant": {isUnreported: true, wantScripts: 1},
+		"a lost lock":         {isGone: true, wantScripts: 1, wantErr: hold.ErrNotHeld},
+		// The second script names the lock, so a Cluster rejects it if the lock is still on another master.
+		"an unreported grant whose lock is not there": {isUnreported: true, isGone: true, wantScripts: 2},
+	} {
+		c := hold.Claim{Name: name, ID: "first"}
+		g := keep(t, holder, c, test.kind)
+		k := keysOf(holder.space, name, g.Permit)
+		want := []any{k.queue}
+		if test.isGone {
+			runCommand(t, s[0], "del", k.lock)
+			want = nil
+		}
+		if test.isUnreported {
+			g = hold.Grant{}
+		}
+		scripts, woken = 0, nil
+		wantErr(t, releaser.holds().Release(t.Context(), c, g), test.wantErr)
+		if !slices.Equal(woken, want) || scripts != test.wantScripts {
+			t.Errorf("%s: got %d scripts, and wake-ups in %q; want %d and %q", name, scripts, woken, test.wantScripts, want)
+		}
+		_, err := holder.holds().Find(t.Context(), c)
+		wantErr(t, err, hold.ErrEnded)
+	}
+}
+
+func TestHoldReleaseSendsNoSecondScriptAfterAnError(t *testing.T) {
+	t.Parallel()
+	client := dial(t, loopback.Address(deadPort(t)))
+	trips := countRoundTrips(client)
+	addLink(client).set(unreachable)
+	wantErr(t, openOn(t, longLeases, client).holds().Release(t.Context(), aClaim, hold.Grant{}), ErrUnavailable)
+	if got := trips.Load(); got != 1 {
+		t.Errorf("got %d requests; want 1", got)
+	}
 }
