@@ -8,8 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	activitypb "go.temporal.io/api/activity/v1"
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/sdk/activity"
+	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 func TestBegin_of_a_retry_bounds_its_wait_for_a_throttled_server(t *testing.T) {
@@ -68,4 +70,19 @@ func waitForRedis(c *Clock, d time.Duration) {
 	resume := c.Pause(ForRedis)
 	<-time.After(d)
 	resume()
+}
+
+func TestHasScheduleToStart_ignores_the_default_of_the_server(t *testing.T) {
+	t.Parallel()
+	const scheduleToClose = time.Hour
+	for timeout, want := range map[time.Duration]bool{0: false, time.Minute: true, scheduleToClose: false} {
+		c, _, _ := begin(t, options{startToClose: time.Minute, scheduleToClose: scheduleToClose})
+		c.server.options.Store(&activitypb.ActivityOptions{ScheduleToStartTimeout: durationpb.New(timeout)})
+		if got := c.HasScheduleToStart(); got != want {
+			t.Errorf("the server reports %v: got %t; want %t", timeout, got, want)
+		}
+	}
+	if newClock(task{}, nil).HasScheduleToStart() {
+		t.Error("got a timeout without a server")
+	}
 }

@@ -21,6 +21,8 @@ func TestWithoutQueries_removes_every_query_and_keeps_the_cause(t *testing.T) {
 		{`GET https://h?q="S"&name=S S&next=https://h?S&key=S failed`, `GET https://h?… failed`},
 		{`{"url":"https:\/\/h\/?S","error":"too many"}`, `{"url":"https:\/\/h\/?…","error":"too many"}`},
 		{`url 'https://h?q=S',S' is gone`, `url 'https://h?…`},
+		{`Get "https://h?size=5\" S": EOF`, `Get "https://h?…": EOF`},
+		{`unknown operator in a?b=c`, `unknown operator in a?b=c`},
 		{`SET t.a=?,t.b=?`, `SET t.a=?,t.b=?`},
 		{`is it https://h? or "https://h"? why?not; id=? AND a=?`, `is it https://h? or "https://h"? why?not; id=? AND a=?`},
 		{`'https://h' is down. Is it running? Start it`, `'https://h' is down. Is it running? Start it`},
