@@ -3,6 +3,8 @@
 package main
 
 import (
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -49,14 +51,20 @@ func TestDoctor_warns_of_a_master_that_accepts_writes_without_its_replicas(t *te
 
 func TestDoctor_needs_no_minimum_of_replicas_if_clients_follow_a_failover_or_there_is_none(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T) string{
-		"no replica": func(t *testing.T) string { return redistest.Start(t).URL() },
-		"sentinels":  func(t *testing.T) string { return redistest.StartSentinel(t).URL() },
-		"a Cluster":  func(t *testing.T) string { return redistest.StartCluster(t).URL() },
+	for name, test := range map[string]struct {
+		start    func(*testing.T) string
+		wantText string // of a check that is only for this kind of deployment
+	}{
+		"no replica": {start: func(t *testing.T) string { return redistest.Start(t).URL() }},
+		"sentinels":  {start: func(t *testing.T) string { return redistest.StartSentinel(t).URL() }, wantText: "a failover needs"},
+		"a Cluster":  {start: func(t *testing.T) string { return redistest.StartCluster(t).URL() }, wantText: "none is open"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			code, found := runDoctor(t, map[string]string{"REDIS_URL": start(t)})
+			code, found := runDoctor(t, map[string]string{"REDIS_URL": test.start(t)})
+			if !slices.ContainsFunc(slices.Collect(maps.Values(found)), func(f finding) bool { return strings.Contains(f.Text, test.wantText) }) {
+				t.Errorf("got %+v; want a finding with %q", found, test.wantText)
+			}
 			for _, f := range found {
 				if f.Check == "failover" {
 					t.Errorf("got %+v; want no warning", f)
