@@ -4,10 +4,16 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 var noKey = EncryptionKey{ID: "none"}
@@ -38,6 +44,7 @@ func TestKeyRing_writes_no_plain_text_by_mistake(t *testing.T) {
 		wantError(t, text, errorOf(ParseEncryptionKeys(text)), ErrInvalidOptions, "malformed")
 	}
 	wantError(t, "another id", errorOf(NewKeyRing(EncryptionKey{ID: "a"})), ErrInvalidOptions, "0 bytes")
+	wantError(t, "none twice", errorOf(NewKeyRing(noKey, noKey)), ErrInvalidOptions, "twice")
 	wantError(t, "an empty secret", errorOf(NewKeyRing(EncryptionKey{ID: "none", Key: []byte{}})), ErrInvalidOptions, "0 bytes")
 
 	o := Options{URL: "embedded://", RequireEncryption: true, Keys: ringOf(t, testKey("a"), noKey)}
@@ -93,5 +100,77 @@ func TestSource_restores_a_config_that_is_rejected_as_unencrypted(t *testing.T) 
 				t.Error("the id still has the plain text")
 			}
 		})
+	}
+}
+
+// strictWithSource returns options with RequireEncryption, whose Source has the value for each id.
+func strictWithSource(t *testing.T, value string, err error) Options {
+	o := quiet()
+	o.Keys, o.RequireEncryption, o.TTL = ringWithIDs(t, "a"), true, time.Hour
+	o.Source = SourceFunc(func(context.Context, Key) (Entry, error) { return Entry{Value: value}, err })
+	return o
+}
+
+const keyOfID = "temporal-redis:config:id"
+
+func TestSource_never_shortens_the_TTL_of_a_config_that_it_encrypts(t *testing.T) {
+	t.Parallel()
+	const month = 30 * 24 * time.Hour
+	for left, want := range map[time.Duration]time.Duration{month: month, time.Minute: time.Hour} {
+		r := newRawRedis(t)
+		ref := r.set(r.openStore(Options{TTL: time.Hour}), "id", "plain")
+		r.server.SetTTL(keyOfID, left)
+		r.wantConfig(r.openStore(strictWithSource(t, "plain", nil)), ref.Key(), `"plain"`)
+		if got := r.server.TTL(keyOfID); got != want {
+			t.Errorf("with %v left: got the TTL %v; want %v", left, got, want)
+		}
+	}
+}
+
+func TestSource_that_fails_is_reported_instead_of_the_unencrypted_config(t *testing.T) {
+	t.Parallel()
+	r := newRawRedis(t)
+	ref := r.set(r.openStore(Options{}), "id", "plain")
+	r.wantReadError(r.openStore(strictWithSource(t, "", io.EOF)), ref.Key(), ErrSourceFailed)
+}
+
+func TestSource_replaces_only_the_plain_text_that_it_has_seen(t *testing.T) {
+	t.Parallel()
+	const foreign = "in a format of a later release"
+	writes := func(r rawRedis) error { return r.server.Set(keyOfID, foreign) }
+	fails := func(rawRedis) error { return errLoading }
+	deletes := func(r rawRedis) error {
+		r.server.Del(keyOfID)
+		return nil
+	}
+	// These are the requests after the Source has returned.
+	const read, keepOld, watch, readAgain, replace = 1, 2, 3, 4, 5
+	for name, test := range map[string]struct {
+		before            int
+		happens           func(rawRedis) error
+		wantOutcome, want string // want is a part of the stored bytes
+	}{
+		"a write before the read":        {before: read, happens: writes, wantOutcome: telemetry.SourceLoaded, want: foreign},
+		"a write before WATCH":           {before: watch, happens: writes, wantOutcome: telemetry.SourceLoaded, want: foreign},
+		"a write before the transaction": {before: replace, happens: writes, wantOutcome: telemetry.SourceLoaded, want: foreign},
+		"a deletion before WATCH":        {before: watch, happens: deletes, wantOutcome: telemetry.SourceLoaded},
+		"the read fails":                 {before: read, happens: fails, wantOutcome: telemetry.SourceUnsaved, want: "plain"},
+		"the old version cannot be kept": {before: keepOld, happens: fails, wantOutcome: telemetry.SourceUnsaved, want: "plain"},
+		"the second read fails":          {before: readAgain, happens: fails, wantOutcome: telemetry.SourceUnsaved, want: "plain"},
+	} {
+		r, o := newRawRedis(t), strictWithSource(t, "other", nil)
+		r.set(r.openStore(Options{}), "id", "plain")
+		client := newClient(t, r.server)
+		var requests atomic.Int64
+		client.AddHook(hook{before: func([]redis.Cmder) error {
+			if int(requests.Add(1)) == test.before {
+				return test.happens(r)
+			}
+			return nil
+		}})
+		_, outcome, _ := newStore(t, client, o).loader.load(t.Context(), ID("id"))
+		if got := r.raw("id"); outcome != test.wantOutcome || !strings.Contains(got, test.want) {
+			t.Errorf("%s: got %s, and Redis has %q; want %s and %q", name, outcome, got, test.wantOutcome, test.want)
+		}
 	}
 }

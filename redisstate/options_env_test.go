@@ -200,6 +200,7 @@ func TestOptionsFromEnv_warns_if_only_Compozys_variable_asks_for_TLS(t *testing.
 		{url: "redis://h", theirs: "true", ours: "true"},
 		{url: "rediss://h", theirs: "true"},
 		{url: "embedded://", theirs: "true"},
+		{url: "rediss://h:no-port", theirs: "true"},
 	} {
 		var log strings.Builder
 		base := Options{URL: test.url, Logger: slog.New(slog.NewTextHandler(&log, nil))}

@@ -5,8 +5,11 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/bridge/private"
 )
 
 func newSessions(t testing.TB, client redis.UniversalClient, o Options) *Sessions {
@@ -117,4 +120,24 @@ func TestSession_rejects_invalid_ids_and_names(t *testing.T) {
 	if all, err := again.All(t.Context()); err != nil || len(all) != 1 {
 		t.Errorf("got %d values, %v; want 1", len(all), err)
 	}
+}
+
+func TestSession_reports_whether_it_exists_when_it_is_extended(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, newServer(t))
+	session := openSession(t, newSessions(t, client, quiet()), "run")
+	want := func(what string, wantExists bool, wantErr error) {
+		t.Helper()
+		if exists, err := private.Of(session).Extend(t.Context(), time.Hour); exists != wantExists || !errors.Is(err, wantErr) {
+			t.Errorf("%s: got %t, %v; want %t, %v", what, exists, err, wantExists, wantErr)
+		}
+	}
+	want("without values", false, nil)
+	must(t, session.Set(t.Context(), "step", 1))
+	want("with a value", true, nil)
+	client.AddHook(hook{before: func(cmds []redis.Cmder) error {
+		cmds[len(cmds)-1].(*redis.IntCmd).SetVal(1) // a replica answers EXISTS
+		return replyError("READONLY You can't write against a read only replica.")
+	}})
+	want("on a replica", false, ErrUnavailable)
 }

@@ -205,3 +205,18 @@ func TestSource_failures_are_reported_and_not_remembered(t *testing.T) {
 		})
 	}
 }
+
+func TestSource_does_not_read_back_what_it_has_saved(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, newServer(t))
+	sent := recordCommands(client)
+	var before int
+	s := newStore(t, client, Options{Source: SourceFunc(func(context.Context, Key) (Entry, error) {
+		before = sent.count("get")
+		return Entry{Value: 1}, nil
+	})})
+	must(t, errorOf(s.Get(t.Context(), ID("id"))))
+	if before != 1 || sent.count("get") != 1 {
+		t.Errorf("got the requests %v; want one GET, before the load", sent.requests)
+	}
+}

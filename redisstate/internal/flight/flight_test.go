@@ -1,11 +1,13 @@
 package flight
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -377,4 +379,92 @@ func TestGroup_keeps_the_error_of_the_first_load_from_later_callers(t *testing.T
 		}
 		readers.Wait()
 	})
+}
+
+func TestGroup_logs_the_panic_of_a_load_without_its_value(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	g := Group[string, int]{Log: slog.New(slog.NewTextHandler(&log, nil))}
+	_, _ = g.Do(t.Context(), "a", func(context.Context) (int, error) { panic("C4n4ry") })
+	if got := log.String(); !strings.Contains(got, "a load panicked") || strings.Contains(got, "C4n4ry") {
+		t.Errorf("got the log %q", got)
+	}
+}
+
+// timedCaller calls Do with a load that fails. Its times are seconds since the start of the test.
+type timedCaller struct {
+	key, at  int
+	failsAt  int // the load then ignores its context; 0: it hangs until it is canceled
+	leavesAt int // 0: never
+	cause    error
+
+	wantLoad   [2]int // its start and its end; zero if it never runs
+	wantReturn int
+}
+
+func (c timedCaller) run(t *testing.T, g *Group[int, int]) {
+	began := time.Now()
+	at := func(second int) time.Time { return began.Add(time.Duration(second) * time.Second) }
+	now := func() int { return int(time.Since(began).Seconds()) }
+	const end = 1000
+	ctx, cancel := context.WithDeadlineCause(t.Context(), at(cmp.Or(c.leavesAt, end)), c.cause)
+	defer cancel()
+
+	<-time.After(time.Until(at(c.at)))
+	var load atomic.Value
+	load.Store([2]int{})
+	_, _ = g.Do(ctx, c.key, func(ctx context.Context) (int, error) {
+		started := now()
+		if c.failsAt > 0 {
+			<-time.After(time.Until(at(c.failsAt)))
+		} else {
+			<-ctx.Done()
+		}
+		load.Store([2]int{started, now()})
+		return 0, errAborted
+	})
+	returned := now()
+	<-time.After(time.Until(at(end)))
+	if load.Load() != c.wantLoad || returned != c.wantReturn {
+		t.Errorf("%+v: got the load %v, and a return at %d", c, load.Load(), returned)
+	}
+}
+
+func TestGroup_starts_and_ends_each_load_on_time(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		closeAfter time.Duration
+		callers    []timedCaller
+	}{
+		"Close cancels the extra load, and passes its turn to nobody": {closeAfter: 7 * time.Second, callers: []timedCaller{
+			{failsAt: 60, wantLoad: [2]int{0, 60}, wantReturn: 7},
+			{at: 5, wantLoad: [2]int{5, 7}, wantReturn: 7},
+			{key: 1, failsAt: 60, wantLoad: [2]int{0, 60}, wantReturn: 60},
+			{key: 1, at: 6, wantReturn: 60},
+		}},
+		"a key whose first load fails does not wait for its turn": {closeAfter: forever, callers: []timedCaller{
+			{failsAt: 60, wantLoad: [2]int{0, 60}, wantReturn: 60},
+			{at: 5, failsAt: 14, wantLoad: [2]int{5, 14}, wantReturn: 14},
+			{key: 1, failsAt: 8, wantLoad: [2]int{0, 8}, wantReturn: 8},
+			{key: 1, at: 6, failsAt: 9, wantLoad: [2]int{8, 9}, wantReturn: 9},
+			{key: 1, at: 7, wantReturn: 9},
+		}},
+		"a later caller that will retry keeps the first load until it is five minutes old": {closeAfter: forever, callers: []timedCaller{
+			{leavesAt: 10, wantLoad: [2]int{0, 300}, wantReturn: 10},
+			{at: 5, leavesAt: 35, cause: ErrWillRetry, wantLoad: [2]int{5, 300}, wantReturn: 35},
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				var g Group[int, int]
+				time.AfterFunc(test.closeAfter, g.Close)
+				var callers sync.WaitGroup
+				for _, c := range test.callers {
+					callers.Go(func() { c.run(t, &g) })
+				}
+				callers.Wait()
+			})
+		})
+	}
 }
