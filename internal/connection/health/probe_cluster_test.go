@@ -1,0 +1,53 @@
+package health
+
+import (
+	"context"
+	"io"
+	"sync/atomic"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// rejectingMaster counts the writes, and rejects the commands that it has an error for.
+type rejectingMaster struct {
+	*setHook
+	errs   map[string]error
+	writes *atomic.Int64
+}
+
+func (m rejectingMaster) ProcessHook(redis.ProcessHook) redis.ProcessHook {
+	return func(_ context.Context, cmd redis.Cmder) error {
+		if cmd.Name() == "set" {
+			m.writes.Add(1)
+		}
+		return m.errs[cmd.Name()]
+	}
+}
+
+func TestProbe_of_a_Cluster_writes_again_only_if_it_has_found_no_failure_yet(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		errs       map[string]error
+		want       rediserr.Reason
+		wantWrites int64
+	}{
+		"no failure":      {wantWrites: 2},
+		"PING fails":      {errs: map[string]error{"ping": io.EOF}, want: rediserr.ReasonConnection, wantWrites: 1},
+		"the write fails": {errs: map[string]error{"set": replyError("OOM full")}, want: rediserr.ReasonOOM, wantWrites: 1},
+	} {
+		slots := []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: silentServer(t)}}}}
+		client := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil }})
+		t.Cleanup(func() { _ = client.Close() })
+		var writes atomic.Int64
+		client.OnNewNode(func(node *redis.Client) { node.AddHook(rejectingMaster{errs: test.errs, writes: &writes}) })
+
+		p := newTestProber(t, client, testOptions(t))
+		p.status = func() Status { return Status{Reason: rediserr.ReasonTimeout} }
+		if got := p.probeCluster(t.Context(), client); rediserr.ReasonOf(got.err) != test.want || writes.Load() != test.wantWrites {
+			t.Errorf("%s: got %+v after %d writes; want the reason %q after %d", name, got, writes.Load(), test.want, test.wantWrites)
+		}
+	}
+}
