@@ -10,9 +10,11 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
@@ -72,7 +74,9 @@ func Start(ctx context.Context, settings map[string]string, options ...func(*tes
 		_ = output.Close()
 		_ = os.Remove(output.Name())
 	}()
-	o.Stdout, o.Stderr = output, output
+	if o.Stdout == nil {
+		o.Stdout, o.Stderr = output, output
+	}
 
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // a busy machine needs ten times as long as an idle one
 	defer cancel()
@@ -86,6 +90,20 @@ func Start(ctx context.Context, settings map[string]string, options ...func(*tes
 		return nil, fmt.Errorf("devserver: start: %w\n%s", err, procs.Tail(output.Name()))
 	}
 	return s, nil
+}
+
+// RaisePriority gives the processes that this goroutine starts a higher priority, if the user may do that. Call it
+// before Start: a server loses the tasks that it is handing out if it falls a second behind.
+func RaisePriority() (restore func()) {
+	runtime.LockOSThread() // on Linux, each thread has its own priority
+	const nice = -10
+	if syscall.Setpriority(syscall.PRIO_PROCESS, 0, nice) != nil {
+		return runtime.UnlockOSThread
+	}
+	return func() {
+		_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, 0)
+		runtime.UnlockOSThread()
+	}
 }
 
 // settingsFlags returns the CLI's flags for fastSettings and for these, which override them.

@@ -17,7 +17,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,25 +92,11 @@ func (s *servers) start(ctx context.Context, dir string) error {
 	var starting sync.WaitGroup
 	starting.Go(func() { s.cluster, clusterErr = redistest.RunCluster(ctx, dir) })
 	starting.Go(func() {
-		defer raisePriority()()
+		defer devserver.RaisePriority()()
 		s.temporal, temporalErr = devserver.Start(ctx, nil, onItsPort)
 	})
 	starting.Wait()
 	return errors.Join(clusterErr, temporalErr)
-}
-
-// raisePriority gives the processes that this goroutine starts a higher priority, if the user may do that. All tests
-// share the Temporal server, which loses the tasks that it is handing out if it falls a second behind.
-func raisePriority() (restore func()) {
-	runtime.LockOSThread() // on Linux, each thread has its own priority
-	const nice = -10
-	if syscall.Setpriority(syscall.PRIO_PROCESS, 0, nice) != nil {
-		return runtime.UnlockOSThread
-	}
-	return func() {
-		_ = syscall.Setpriority(syscall.PRIO_PROCESS, 0, 0)
-		runtime.UnlockOSThread()
-	}
 }
 
 func preferPortsOfThisCheckout() error {
