@@ -17,5 +17,5 @@ done
 export GOOS=darwin GOARCH=arm64
 for module in $MODULES; do
 	echo "darwin/arm64: the tests of $module"
-	go -C "$module" list -export -test -tags integration,nightly,failover ./... >/dev/null # compiles them, without linking
+	go -C "$module" list -export -test -tags integration,nightly,failover,chaos ./... >/dev/null # compiles them, without linking
 done
