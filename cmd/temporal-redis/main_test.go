@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/alicebob/miniredis/v2"
 	"go.uber.org/goleak"
@@ -11,7 +12,10 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
+func TestMain(m *testing.M) {
+	prefixCheckTimeout = time.Minute // a busy machine must not drop the advice
+	goleak.VerifyTestMain(m, leak.DeadDial())
+}
 
 func TestRun_explains_wrong_usage(t *testing.T) {
 	t.Parallel()

@@ -13,8 +13,8 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// prefixCheckTimeout bounds the reads of warnOfWrongPrefix, which only gives advice.
-const prefixCheckTimeout = time.Second
+// prefixCheckTimeout bounds the reads of warnOfWrongPrefix, which only gives advice. Tests raise it.
+var prefixCheckTimeout = time.Second
 
 // warnOfWrongPrefix warns if --namespace seems to name a Temporal namespace, as that flag of the temporal CLI does. A command
 // calls it when it has found nothing, or at its start if it cannot tell.

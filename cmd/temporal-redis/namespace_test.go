@@ -3,11 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/alicebob/miniredis/v2"
-
-	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 func TestNamespace_warns_once_if_it_names_a_Temporal_namespace(t *testing.T) {
@@ -29,16 +26,8 @@ func TestNamespace_warns_once_if_it_names_a_Temporal_namespace(t *testing.T) {
 		"locks --namespace idle":                    {},
 		"locks":                                     {},
 	} {
-		var code, warnings int
-		var errs string
-		// A command drops the advice if its check times out, so a slow run without a warning shows nothing.
-		testinfra.Eventually(t, command+" completes its check", func() bool {
-			began := time.Now()
-			code, _, errs = runCLI(t, map[string]string{"REDIS_URL": "redis://" + server.Addr()}, strings.Fields(command)...)
-			warnings = strings.Count(errs, "use --temporal-namespace")
-			return warnings >= want.warnings || time.Since(began) < prefixCheckTimeout
-		})
-		if code != want.code || warnings != want.warnings {
+		code, _, errs := runCLI(t, map[string]string{"REDIS_URL": "redis://" + server.Addr()}, strings.Fields(command)...)
+		if code != want.code || strings.Count(errs, "use --temporal-namespace") != want.warnings {
 			t.Errorf("%s: got exit code %d and %q; want %+v", command, code, errs, want)
 		}
 	}
