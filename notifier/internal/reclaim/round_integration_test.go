@@ -4,6 +4,7 @@ package reclaim_test
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/bridge/streamlog"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -80,6 +82,25 @@ func TestReclaim_leaves_a_small_namespace_its_events_until_new_ones_wait(t *test
 	p.guard.Monitor.Master("").Read(t.Context())
 	c.await("the deletion", func() bool { return lost(telemetry.LogOfFailed) == 2 && lost(telemetry.LogOfRunning) == 3 })
 	c.wantFates(running, "deleted")
+}
+
+func TestReclaim_shortens_streams_that_still_grow_before_events_have_to_wait(t *testing.T) {
+	t.Parallel()
+	c := newCrowded(t, "noeviction", 4)
+	running := c.leave(notifier.PublisherOptions{}, 2, notifier.StatusRunning)
+	data, err := json.Marshal(streamlog.Data{Type: "llm_chunk", Data: noise(10_000)})
+	noError(t, err)
+	writer := openPublisher(t, c.client, notifier.PublisherOptions{})
+	for range 200 {
+		mustPublish(t, writer, notifier.Event{Kind: notifier.KindProgress, WorkflowID: "reply", Data: data, Time: time.Now().Add(5 * time.Minute)})
+	}
+	noError(t, writer.Close(t.Context()))
+	c.fillTo(0.93)
+	p := c.publisher()
+	p.guard.SetReadingTime(10 * time.Minute)
+	c.awaitRound(p)
+	c.wantFates([]string{"reply"}, "shortened")
+	c.wantFates(running, "whole")
 }
 
 // onCommand is a hook that gets the name of each command outside pipelines.
