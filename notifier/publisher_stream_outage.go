@@ -19,9 +19,8 @@ const (
 
 // streamOutage is what the outage of a line means for stream events. The zero value lets them pass.
 type streamOutage struct {
-	err      error
-	since    time.Time
-	probedAt time.Time
+	err   error
+	since time.Time
 }
 
 // note records the first failure. It ignores a denial, which is quick and may concern only one channel.
@@ -33,7 +32,7 @@ func (o *streamOutage) note(err error) {
 
 // streamFailed reports a failed stream event to the line of its master. If there is no line, it starts one with a
 // probe, which the sender retries like any other batch.
-func (q *queue) streamFailed(workflowID string, err error) {
+func (q *queue) streamFailed(workflowID string, err error, probe streamProbe) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	to := route{master: q.masterOf(workflowID)}
@@ -44,12 +43,12 @@ func (q *queue) streamFailed(workflowID string, err error) {
 	if l := q.lines[to]; l != nil {
 		l.streams.note(err)
 		signal(l.urgent)
+		q.startProbes(l, workflowID, probe)
 	}
 }
 
-// checkStream returns the outage of a stream's master, or nil. During an outage it calls probe in the background, and
-// lets stream events pass again if that succeeds.
-func (q *queue) checkStream(workflowID string, probe func(workflowID string) bool) error {
+// checkStream returns the outage of a stream's master, or nil.
+func (q *queue) checkStream(workflowID string, probe streamProbe) error {
 	to := route{master: q.masterOf(workflowID)}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -57,19 +56,33 @@ func (q *queue) checkStream(workflowID string, probe func(workflowID string) boo
 	if l == nil || l.streams.err == nil || time.Since(l.streams.since) < minOutage {
 		return nil
 	}
-	if time.Since(l.streams.probedAt) >= probeEvery {
-		l.streams.probedAt = time.Now()
-		go func() {
-			if probe(workflowID) {
-				q.resumeStreams(l)
-			}
-		}()
-	}
+	q.startProbes(l, workflowID, probe)
 	return l.streams.err
 }
 
-func (q *queue) resumeStreams(l *line) {
+// streamProbe reports whether stream events may be sent again. It takes probeEvery if not.
+type streamProbe func(workflowID string) bool
+
+// startProbes probes in the background until the line's outage is over, so that a stream that is quiet meanwhile loses no
+// event afterwards. The caller holds mu.
+func (q *queue) startProbes(l *line, workflowID string, probe streamProbe) {
+	if l.isProbing || l.streams.err == nil {
+		return
+	}
+	l.isProbing = true
+	go func() {
+		for isFailing := true; isFailing; {
+			isFailing = q.noteProbe(l, probe(workflowID))
+		}
+	}()
+}
+
+func (q *queue) noteProbe(l *line, hasSucceeded bool) (isFailing bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	l.streams = streamOutage{}
+	if hasSucceeded {
+		l.streams = streamOutage{}
+	}
+	l.isProbing = l.streams.err != nil
+	return l.isProbing
 }

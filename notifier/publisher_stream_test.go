@@ -166,3 +166,39 @@ func TestStream_probe_writes_nothing(t *testing.T) {
 		t.Errorf("got success: %t, and the keys %q; want success without keys", ok, f.redis.Keys())
 	}
 }
+
+func TestStream_that_was_quiet_works_a_second_after_the_recovery(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestSink()
+		p := testPublisher(t, s, PublisherOptions{Timeout: 3 * time.Second})
+		defer p.Close(t.Context())
+		for length := time.Second; length < 8*time.Second; length += 700 * time.Millisecond {
+			s.set(func() { s.hangs = map[string]bool{"a": true} })
+			_ = appendToken(t.Context(), p, "a/reply")
+			<-time.After(length)
+			s.set(func() { s.hangs = nil })
+			<-time.After(time.Second)
+			testinfra.Must(t, appendToken(t.Context(), p, "a/reply"))
+			<-time.After(time.Minute)
+		}
+	})
+}
+
+func TestStream_reaches_a_subscriber_to_all_that_has_missed_its_message(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	testinfra.Must(t, appendToken(t.Context(), f.publisher, "reply"))
+	mustFlush(t, f.publisher)
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	all, err := f.hub.SubscribeAll(ctx, FromStart())
+	testinfra.Must(t, err)
+	defer all.Close()
+	if ev := <-all.Events(); ev.WorkflowID != "reply" {
+		t.Errorf("got %+v; want the token", ev)
+	}
+	if got := (listing{active: true}).followedBy(listing{isStream: true}); !got.active {
+		t.Error("a stream event has removed its workflow from the index")
+	}
+}

@@ -140,6 +140,8 @@ func (a *All) list() error {
 	if err != nil {
 		return err
 	}
+	streams, _ := a.hub.streams(a.ctx, maxWorkflows) // its master may be the only one that fails; the next listing tries again
+	ids = append(ids, streams...)
 
 	listed := make(map[string]bool, len(ids))
 	for _, id := range ids {
