@@ -108,6 +108,9 @@ func (l *lister) fields(name string, s *types.Struct) {
 func (l *lister) text(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
+		if t.String() == "encoding/json/jsontext.Value" { // from Go 1.27 on, RawMessage is an alias of it
+			return "encoding/json.RawMessage"
+		}
 		l.named(t.Origin())
 		if t.TypeArgs().Len() == 0 {
 			return l.nameOf(t.Obj())
