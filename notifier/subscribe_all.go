@@ -136,11 +136,10 @@ func (a *All) list() error {
 	if from.Before(a.began) {
 		from = a.began.Add(-time.Second) // clocks differ
 	}
-	ids, err := a.hub.recent(a.ctx, from, maxWorkflows)
+	ids, streams, err := a.hub.recent(a.ctx, from, maxWorkflows)
 	if err != nil {
 		return err
 	}
-	streams, _ := a.hub.streams(a.ctx, maxWorkflows) // its master may be the only one that fails; the next listing tries again
 	ids = append(ids, streams...)
 
 	listed := make(map[string]bool, len(ids))

@@ -22,7 +22,7 @@ func (s Space) KindOf(key string) Kind {
 	}
 	family, _, _ := strings.Cut(name, ":")
 	switch family {
-	case "events", "active", "ended", "failed", "streams", "@reclaim":
+	case "events", "active", "ended", "failed", "@reclaim":
 		return KindEvents
 	case "config", "index", "state", "guard", "changes", "metadata", "session":
 		return KindConfigs

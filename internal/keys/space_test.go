@@ -37,7 +37,6 @@ func TestSpace_returns_the_documented_names(t *testing.T) {
 		s.Gauges():                         "temporal-redis:@gauges",
 		s.WorkflowPreviousIndex("w@"):      "temporal-redis:index:w%40@aside",
 		s.Failed():                         "temporal-redis:failed",
-		s.Streams():                        "temporal-redis:streams",
 		s.Lock("r{}"):                      "temporal-redis:lock:{r%7B%7D}",
 		s.Fence("r"):                       "temporal-redis:fence:{r}",
 		s.LockQueue("r"):                   "temporal-redis:lockq:{r}",
