@@ -28,8 +28,8 @@ func TestWatchLine_sends_heartbeats_only_if_the_timeout_is_at_risk(t *testing.T)
 		afterWork  func(*heartbeater)
 		sends      bool
 	}{
-		"a short wait":              {wait: 19 * time.Second},
-		"a third of the timeout":    {wait: 21 * time.Second, sends: true},
+		"a short wait":              {wait: 29 * time.Second},
+		"half of the timeout":       {wait: 31 * time.Second, sends: true},
 		"half of it without any":    {work: 25 * time.Second, wait: 6 * time.Second, sends: true},
 		"after one of the code's":   {work: 50 * time.Second, wait: 6 * time.Second, afterWork: func(h *heartbeater) { h.noteHeartbeat(nil) }},
 		"after one of another wait": {work: 50 * time.Second, wait: 6 * time.Second, afterWork: func(h *heartbeater) { h.sentAt.Store(new(time.Now())) }},
@@ -46,6 +46,47 @@ func TestWatchLine_sends_heartbeats_only_if_the_timeout_is_at_risk(t *testing.T)
 			end()
 			if got := sdk.sent.Load(); (got > 0) != test.sends {
 				t.Errorf("%s: got %d heartbeats; want some: %t", name, got, test.sends)
+			}
+		})
+	}
+}
+
+func TestWatchLine_leaves_the_code_its_whole_heartbeat_timeout(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		heartbeats, returns bool
+		result              error
+		want                int32
+	}{
+		"silent code":      {want: 1},
+		"code that sends":  {heartbeats: true},
+		"code that ends":   {returns: true},
+		"a pending result": {returns: true, result: activity.ErrResultPending, want: 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			a, sdk := attemptOf(t, Options{}), new(heartbeatCounter)
+			a.leave = func() {}
+			a.waiter.heartbeats = newHeartbeater(sdk, a.clock, activity.Info{HeartbeatTimeout: time.Minute})
+			for range 3 {
+				end := storeWaiter{waiter: a.waiter, code: ctx}.watchLine()
+				<-time.After(5 * time.Second)
+				end()
+			}
+			<-time.After(time.Second)
+			if test.heartbeats {
+				a.waiter.heartbeats.noteHeartbeat(nil)
+			}
+			if test.returns {
+				_ = a.finish(ctx, test.result)
+				cancel()
+			}
+			for _, wait := range []time.Duration{15 * time.Second, time.Hour} { // code that hangs must still time out
+				<-time.After(wait)
+				if got := sdk.sent.Load(); got != test.want {
+					t.Errorf("%s: got %d heartbeats after %v; want %d", name, got, wait, test.want)
+				}
 			}
 		})
 	}
