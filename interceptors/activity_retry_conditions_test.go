@@ -26,15 +26,16 @@ import (
 
 // monitors stands for the health monitors of a worker. The zero value has noticed a failure, but not confirmed an outage.
 type monitors struct {
-	noticeAt time.Time
-	isOutage bool
+	noticeAt  time.Time
+	isOutage  bool
+	isCluster bool
 }
 
 func (m monitors) IsFailing() bool            { return !time.Now().Before(m.noticeAt) }
 func (m monitors) Available() bool            { return !m.isOutage }
 func (monitors) Changed() <-chan struct{}     { return nil }
 func (monitors) NeverReached(bool) []string   { return nil }
-func (monitors) HasCluster() bool             { return false }
+func (m monitors) HasCluster() bool           { return m.isCluster }
 func (monitors) CheckMasters(context.Context) {}
 func (monitors) FailingSince() time.Time      { return time.Time{} }
 
@@ -160,6 +161,18 @@ func TestRetry_looks_up_the_last_failure_only_if_that_decides_on_a_wait(t *testi
 			}
 		})
 	}
+}
+
+func TestRetry_on_a_healthy_Cluster_does_not_wait_for_a_throttled_lookup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		server, began := &retryServer{lookupErr: new(serviceerror.ResourceExhausted)}, time.Now()
+		a := secondAttempt(t, server, monitors{noticeAt: began.Add(time.Hour), isCluster: true}.attach)
+		a.info.RetryPolicy = &temporal.RetryPolicy{MaximumAttempts: 2}
+		if waits := isRetryInOutage(t.Context(), a.waiter); waits || server.lookups != 1 || time.Since(began) > 0 {
+			t.Errorf("got %t after %d lookups and %v; want false after one", waits, server.lookups, time.Since(began))
+		}
+	})
 }
 
 func TestRetry_takes_any_failure_of_Redis_for_an_outage_until_its_code_starts(t *testing.T) {

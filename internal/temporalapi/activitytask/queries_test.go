@@ -105,6 +105,7 @@ func TestLastFailure_returns_the_failure_that_precedes_its_attempt(t *testing.T)
 	for name, test := range map[string]struct {
 		script    script        // has a response for each expected request
 		sharedAge time.Duration // of the first response, which another attempt has requested; 0: there is no other
+		isHurried bool
 		want      scriptedResponse
 		wantTime  time.Duration
 	}{
@@ -116,13 +117,15 @@ func TestLastFailure_returns_the_failure_that_precedes_its_attempt(t *testing.T)
 		"an earlier denial":                {script: script{denied, current}, sharedAge: time.Second, want: current},
 		"a denial":                         {script: script{denied}, want: denied},
 		"a transient error":                {script: script{down, current}, want: current, wantTime: 50 * ms},
+		"an error, in a hurry":             {script: script{down}, isHurried: true, want: down},
+		"an earlier error, in a hurry":     {script: script{down, current}, sharedAge: ms, isHurried: true, want: current},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			server, shared := &scriptedServer{script: test.script}, new(Queries)
 			lookUp := func(w *Watcher) (*failurepb.Failure, error) {
 				ctx, cancel := context.WithTimeout(t.Context(), timeout)
 				defer cancel()
-				return shared.LastFailure(ctx, w)
+				return shared.LastFailure(ctx, w, func() bool { return !test.isHurried })
 			}
 			if test.sharedAge > 0 {
 				_, _ = lookUp(NewWatcher(server, activity.Info{ActivityID: "other", Attempt: 2}))
@@ -147,7 +150,8 @@ func TestLastFailure_retries_only_until_its_context_is_done(t *testing.T) {
 		server := &scriptedServer{script: append(script, scriptedResponse{attempt: 2})}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if _, err := new(Queries).LastFailure(ctx, NewWatcher(server, activity.Info{Attempt: 2})); !errors.Is(err, context.DeadlineExceeded) {
+		_, err := new(Queries).LastFailure(ctx, NewWatcher(server, activity.Info{Attempt: 2}), func() bool { return true })
+		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v after %d requests; want the context's error", err, server.requests.Load())
 		}
 	})
