@@ -95,6 +95,7 @@ func TestReclaim_shortens_streams_that_still_grow_before_events_have_to_wait(t *
 		mustPublish(t, writer, notifier.Event{Kind: notifier.KindProgress, WorkflowID: "reply", Data: data, Time: time.Now().Add(5 * time.Minute)})
 	}
 	noError(t, writer.Close(t.Context()))
+	noError(t, c.client.ScriptFlush(t.Context()).Err()) // Redis 8 counts the garbage of scripts, which is 8 % of the memory here
 	c.fillTo(0.93)
 	p := c.publisher()
 	p.guard.SetReadingTime(10 * time.Minute)
