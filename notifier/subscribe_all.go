@@ -136,11 +136,10 @@ func (a *All) list() error {
 	if from.Before(a.began) {
 		from = a.began.Add(-time.Second) // clocks differ
 	}
-	ids, streams, err := a.hub.recent(a.ctx, from, maxWorkflows)
+	ids, err := a.hub.recent(a.ctx, maxWorkflows, a.hub.log.streamsAndEnded(from))
 	if err != nil {
 		return err
 	}
-	ids = append(ids, streams...)
 
 	listed := make(map[string]bool, len(ids))
 	for _, id := range ids {
