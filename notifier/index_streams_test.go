@@ -5,10 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
@@ -21,68 +18,46 @@ func TestStream_takes_no_place_of_a_workflow_in_lists(t *testing.T) {
 	}
 	f.redis.Del(f.hub.log.space.Events("packed").Snapshot)
 	testinfra.Must(t, appendToken(t.Context(), f.publisher, "packed"))
+	f.publish("running", begins)
 	for i := range 20 {
 		testinfra.Must(t, appendToken(t.Context(), f.publisher, strconv.Itoa(i)))
 	}
 	mustFlush(t, f.publisher)
-	f.publish("0", Event{Status: StatusRunning, RunID: "run", TaskID: "task"}) // the stream's score is no end of this run
+	f.publish("0", Event{Status: StatusRunning, RunID: "run", TaskID: "task"})
 
-	recent, err := f.hub.Recent(t.Context(), 2)
+	recent, err := f.hub.Recent(t.Context(), 3)
 	testinfra.Must(t, err)
-	expect(t, recent, []string{"0", "packed", "b"})
+	expect(t, recent, []string{"0", "running", "packed", "b", "a"})
 	indexed, err := f.open(OverviewOptions{}).readIndex()
 	testinfra.Must(t, err)
-	expect(t, slices.Sorted(maps.Keys(indexed)), []string{"0", "a", "b", "packed"})
+	expect(t, slices.Sorted(maps.Keys(indexed)), []string{"0", "a", "b", "packed", "running"})
 }
 
-func TestStream_leaves_the_index_with_the_workflows_of_its_time(t *testing.T) {
+func TestStream_that_is_listed_late_does_not_hide_the_workflow_of_its_id(t *testing.T) {
 	t.Parallel()
 	f := newOverviewTest(t)
-	log := f.hub.log
-	due := time.Now().Add(streamsAhead - endedFor)
-	testinfra.Must(t, log.client.ZAdd(t.Context(), log.space.Ended(),
-		listedAt(due, "old stream"),
-		listedAt(due.Add(time.Minute), "new stream"),
-		listedAt(time.Now().Add(30*time.Minute), "fast clock"),
-	).Err())
+	f.publish("w", begins)
 
-	f.publish("w", begins, succeeds)
+	testinfra.Must(t, f.publisher.sink.writeIndex(t.Context(), map[string]listing{"w": {isStream: true}}))
 
-	expect(t, log.client.ZRange(t.Context(), log.space.Ended(), 0, -1).Val(), []string{"w", "fast clock", "new stream"})
+	recent, err := f.hub.Recent(t.Context(), 1)
+	testinfra.Must(t, err)
+	expect(t, recent, []string{"w"})
 }
 
-func TestStreams_leave_room_for_workflows_in_what_subscribers_read(t *testing.T) {
+func TestStream_is_where_older_subscribers_look_even_with_a_short_retention(t *testing.T) {
 	t.Parallel()
 	log := newOverviewTest(t).hub.log
-	var members []redis.Z
-	now := time.Now()
-	for i := range maxWorkflows {
-		at := now.Add(-time.Duration(i+1) * time.Millisecond)
-		members = append(members, listedAt(at, "w"+strconv.Itoa(i)), listedAt(at.Add(streamsAhead), "s"+strconv.Itoa(i)))
-	}
-	testinfra.Must(t, log.client.ZAdd(t.Context(), log.space.Ended(), members...).Err())
+	log.retention = 5 * time.Minute
 
-	testinfra.Must(t, log.listStreams(t.Context(), []string{"newest"}))
+	testinfra.Must(t, log.writeIndex(t.Context(), map[string]listing{"reply": {isStream: true}}))
 
-	ids, err := log.client.ZRangeArgs(t.Context(), log.streamsAndEnded(now.Add(-time.Minute))).Result()
-	testinfra.Must(t, err)
-	const readByOlderReleases = 10_000
-	expect(t, []string{ids[0], ids[readByOlderReleases-1], ids[len(ids)-1]}, []string{"newest", "w999", "w9999"})
+	expect(t, log.client.ZRange(t.Context(), log.space.Active(), 0, -1).Val(), []string{"reply"})
 }
 
-func TestStream_is_listed_again_only_when_that_is_due(t *testing.T) {
+func TestStream_is_not_listed_again_for_each_event(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		w := newIndexWriter(&BackgroundPublisher{options: PublisherOptions{Buffer: 1}})
-		w.running = true // so that the listings stay
-		var listings int
-		for second := range 150 {
-			w.note(&batch{workflowID: "reply"}, appended{isStream: true, begun: second == 10}) // Redis has lost its data then
-			listings += len(w.take())
-			<-time.After(time.Second)
-		}
-		if listings != 4 {
-			t.Errorf("got %d listings; want one for each minute, and one for the new log", listings)
-		}
-	})
+	if got := listingOf(&batch{entries: []*entry{{}}}, appended{isStream: true}); got != (listing{}) {
+		t.Errorf("got %+v; want no change of the index", got)
+	}
 }

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 const (
@@ -136,10 +138,14 @@ func (a *All) list() error {
 	if from.Before(a.began) {
 		from = a.began.Add(-time.Second) // clocks differ
 	}
-	ids, err := a.hub.recent(a.ctx, maxWorkflows, a.hub.log.streamsAndEnded(from))
+	var active *redis.StringSliceCmd // with the streams
+	ended, err := a.hub.recent(a.ctx, from, maxWorkflows, func(p redis.Pipeliner, newest redis.ZRangeArgs) {
+		active = p.ZRangeArgs(a.ctx, newest)
+	})
 	if err != nil {
 		return err
 	}
+	ids := append(active.Val(), ended...)
 
 	listed := make(map[string]bool, len(ids))
 	for _, id := range ids {
