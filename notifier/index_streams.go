@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"context"
 	"math"
 	"time"
 
@@ -11,14 +12,30 @@ import (
 // stream is in the set of active workflows, where releases up to 0.12 have it. In the set of ended ones, it would displace
 // workflows from what those releases read. Its score has a fraction, by which lists skip it.
 
-// streamsBehind is by how much the score of a stream lies in the past. So a stream neither ranks above a workflow that has
-// just started, nor replaces its score if both have the same id.
+// streamsBehind is by how much the score of a stream lies in the past, so that new workflows rank above it.
 const streamsBehind = 15 * time.Minute
 
-func listedStream(id string, retention time.Duration) redis.Z {
-	member := listedAt(time.Now().Add(-min(streamsBehind, retention/4)), id)
-	member.Score += 0.5
-	return member
+// listStreams adds streams to the index. It skips the ids that are listed as workflows, since an append cannot always
+// tell, for example if its reply is lost.
+func (l *eventLog) listStreams(ctx context.Context, ids []string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	score := float64(time.Now().Add(-min(streamsBehind, l.retention/4)).UnixMilli()) + 0.5
+	listed, err := l.client.ZMScore(ctx, l.space.Active(), ids...).Result()
+	if err != nil {
+		return err
+	}
+	add := redis.ZAddArgs{GT: true} // a workflow may be listed meanwhile
+	for i, id := range ids {
+		if listed[i] == 0 || isScoreOfStream(listed[i]) {
+			add.Members = append(add.Members, redis.Z{Score: score, Member: id})
+		}
+	}
+	pipe := l.client.Pipeline()
+	addToSet(ctx, pipe, l.space.Active(), add, l.retention)
+	_, err = pipe.Exec(ctx)
+	return err
 }
 
 func isScoreOfStream(score float64) bool { return score != math.Floor(score) }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/alicebob/miniredis/v2/server"
+
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
@@ -33,16 +35,28 @@ func TestStream_takes_no_place_of_a_workflow_in_lists(t *testing.T) {
 	expect(t, slices.Sorted(maps.Keys(indexed)), []string{"0", "a", "b", "packed", "running"})
 }
 
-func TestStream_that_is_listed_late_does_not_hide_the_workflow_of_its_id(t *testing.T) {
+func TestStream_renews_its_own_score_but_replaces_none_of_a_workflow(t *testing.T) {
 	t.Parallel()
 	f := newOverviewTest(t)
-	f.publish("w", begins)
+	log := f.hub.log
+	log.retention = 24 * time.Hour
+	list := func(id string, score float64) { _, _ = f.redis.ZAdd(log.space.Active(), score, id) }
+	anHourAgo := float64(time.Now().Add(-time.Hour).UnixMilli())
+	list("long", anHourAgo)
+	list("stream", anHourAgo-0.5)
+	f.redis.Server().SetPreHook(func(_ *server.Peer, command string, _ ...string) bool {
+		if command == "ZADD" {
+			list("meanwhile", float64(time.Now().UnixMilli()))
+		}
+		return false
+	})
 
-	testinfra.Must(t, f.publisher.sink.writeIndex(t.Context(), map[string]listing{"w": {isStream: true}}))
+	testinfra.Must(t, log.listStreams(t.Context(), []string{"long", "stream", "meanwhile"}))
 
-	recent, err := f.hub.Recent(t.Context(), 1)
+	recent, err := f.hub.Recent(t.Context(), 3)
 	testinfra.Must(t, err)
-	expect(t, recent, []string{"w"})
+	expect(t, recent, []string{"meanwhile", "long"})
+	expect(t, log.client.ZRange(t.Context(), log.space.Active(), 0, -1).Val(), []string{"long", "stream", "meanwhile"})
 }
 
 func TestStream_is_where_older_subscribers_look_even_with_a_short_retention(t *testing.T) {
