@@ -24,13 +24,27 @@ import (
 
 func TestThePrintedStepsEraseOneCustomer(t *testing.T) {
 	t.Parallel()
+	for prefix, namespace := range map[string]option{
+		"temporal-redis:orders": func(o *worker.Options) { o.TemporalNamespace = "orders" },
+		"shop:europe":           func(o *worker.Options) { o.Redis.Namespace = "shop:europe" },
+	} {
+		t.Run(prefix, func(t *testing.T) {
+			t.Parallel()
+			testErasure(t, prefix, namespace)
+		})
+	}
+}
+
+// testErasure erases a customer in the namespace that has this key prefix.
+func testErasure(t *testing.T, prefix string, namespace option) {
 	ctx := testContext(t)
 	server := redistest.Start(t, redistest.WithPersistence(), redistest.WithConfig("rdbcompression", "no"))
 	admin := server.Client(t)
 	for _, other := range []string{"customer-70", "old-customer-7"} {
-		storeEveryKind(ctx, t, server.URL(), other, "K3pt")
+		storeEveryKind(ctx, t, server.URL(), other, "K3pt", namespace)
 	}
-	storeEveryKind(ctx, t, server.URL(), "customer-7", "C4n4ry")
+	storeEveryKind(ctx, t, server.URL(), "customer-7", "K3pt") // another customer, in the default namespace
+	storeEveryKind(ctx, t, server.URL(), "customer-7", "C4n4ry", namespace)
 	must(t, admin.Save(ctx).Err())
 	before := dumpOf(ctx, t, admin)
 	if !strings.Contains(before, "C4n4ry") || !strings.Contains(filesOf(ctx, t, admin), "C4n4ry") {
@@ -39,12 +53,26 @@ func TestThePrintedStepsEraseOneCustomer(t *testing.T) {
 
 	page, err := os.ReadFile("../../docs/security.md")
 	must(t, err)
-	for _, step := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllSubmatch(page, -1) {
-		shell := exec.CommandContext(ctx, "sh", "-c", string(step[1]))
-		shell.Env = append(os.Environ(), "URL="+server.URL())
-		if output, err := shell.CombinedOutput(); err != nil || strings.Contains(string(output), "ERR") {
-			t.Fatalf("%s: %v: %s", step[1], err, output)
+	steps := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	run := func(commands, keyPrefix string) (string, error) {
+		shell := exec.CommandContext(ctx, "sh", "-c", commands)
+		shell.Env = append(os.Environ(), "URL="+server.URL(), "KEY_PREFIX="+keyPrefix, "CUSTOMER=customer-7")
+		output, err := shell.CombinedOutput()
+		return string(output), err
+	}
+	deletion := steps[0][1]
+	for _, wrong := range []string{"", "temporal-redis:typo"} {
+		if output, err := run(deletion, wrong); err == nil || !strings.Contains(output, "KEY_PREFIX") {
+			t.Errorf("with the prefix %q, got %q and the error %v; want a failure that names KEY_PREFIX", wrong, output, err)
 		}
+	}
+	for _, step := range steps {
+		if output, err := run(step[1], prefix); err != nil || output == "" || strings.Contains(output, "ERR") {
+			t.Fatalf("%s: %v: %q", step[1], err, output)
+		}
+	}
+	if output, err := run(deletion, prefix); err != nil || output != "" {
+		t.Errorf("the second deletion has printed %q, with the error %v; want neither", output, err)
 	}
 	inProgress := regexp.MustCompile(`(in_progress|scheduled):1`)
 	testinfra.EventuallyContext(ctx, t, "the files are rewritten", func() bool { return !inProgress.MatchString(admin.Info(ctx, "persistence").Val()) })
@@ -59,13 +87,14 @@ func TestThePrintedStepsEraseOneCustomer(t *testing.T) {
 }
 
 // storeEveryKind puts a marker into each kind of data that can be erased.
-func storeEveryKind(ctx context.Context, t *testing.T, url, customer, marker string) {
+func storeEveryKind(ctx context.Context, t *testing.T, url, customer, marker string, options ...option) {
 	t.Helper()
 	id := customer + "/letter"
 	restored := redisstate.Entry{ID: customer + "/restored", Value: marker}
-	s := &setup{plugin: newPlugin(t, url, func(o *worker.Options) {
+	withSource := func(o *worker.Options) {
 		o.Redis.Source = redisstate.SourceFunc(func(context.Context, redisstate.Key) (redisstate.Entry, error) { return restored, nil })
-	})}
+	}
+	s := &setup{plugin: newPlugin(t, url, append(options, withSource)...)}
 	s.save(ctx, t, redisstate.Entry{ID: id, Value: marker}, redisstate.Entry{ID: id, Workflow: id, Value: marker + " again"})
 	store, err := s.plugin.Store(ctx)
 	must(t, err)
