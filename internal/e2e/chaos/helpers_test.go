@@ -5,6 +5,7 @@ package chaos
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,6 +27,13 @@ func each[T any](items []T, do func(T)) {
 		group.Go(func() { do(item) })
 	}
 	group.Wait()
+}
+
+// raiseTo sets n to value, unless n is higher.
+func raiseTo(n *atomic.Int32, value int32) {
+	for old := n.Load(); old < value; old = n.Load() {
+		n.CompareAndSwap(old, value)
+	}
 }
 
 // within reports whether ok becomes true in time.

@@ -55,21 +55,10 @@ func isLease(key string) bool {
 	return strings.Contains(key, ":lock:{") || strings.Contains(key, ":limit:{")
 }
 
-// ttls returns the matching keys of both databases.
+// ttls returns the TTLs of the matching keys.
 func (s *server) ttls(pattern string) map[string]time.Duration {
-	conn := s.admin.Conn()
-	defer conn.Close()
 	ttls := map[string]time.Duration{}
-	for _, database := range []int{otherDatabase, 0} {
-		err := conn.Select(bg, database).Err()
-		if redis.HasErrorPrefix(err, "SELECT is not allowed") { // a Cluster has only one
-			continue
-		}
-		check(err)
-		for _, key := range must(conn.Keys(bg, pattern).Result()) {
-			ttls[key] = must(conn.PTTL(bg, key).Result())
-		}
-	}
+	s.eachKey(pattern, func(conn *redis.Conn, key string) { ttls[key] = must(conn.PTTL(bg, key).Result()) })
 	return ttls
 }
 

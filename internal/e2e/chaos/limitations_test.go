@@ -1,0 +1,199 @@
+//go:build integration && chaos
+
+package chaos
+
+import (
+	"encoding/json"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"go.temporal.io/sdk/temporal"
+
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// limitation is an effect of a fault that the manual states. A check allows it only for a workflow that has met its cause, and
+// the summary counts those workflows.
+type limitation string
+
+const (
+	strandedWaiter limitation = "waited in a killed worker until a timeout"
+	lostEnd        limitation = "lost the final event with a killed or stopped worker"
+	lostRelease    limitation = "needed an operator, because a release and its worker were lost"
+	lostPayload    limitation = "needed a payload that Redis had lost"
+	lostHold       limitation = "failed because Redis had lost a hold"
+	extraHolder    limitation = "ran beside a holder whose lease Redis had lost"
+	staleState     limitation = "read an old cached state after Redis had lost data"
+	lostListing    limitation = "left the list, because a master of a Cluster had lost the entry"
+	droppedEnd     limitation = "lost the final event in a full buffer, with a gap"
+	missedDeadline limitation = "timed out while a worker was killed, frozen or without Temporal"
+)
+
+var limitations = []limitation{
+	strandedWaiter, lostEnd, lostRelease, lostPayload, lostHold, extraHolder, staleState, lostListing, droppedEnd, missedDeadline,
+}
+
+type allowance struct {
+	limitation limitation
+	flow       *flow
+}
+
+var allowances sync.Map
+
+// allow records that a flow has met a limitation.
+func allow(l limitation, f *flow) {
+	if _, isKnown := allowances.LoadOrStore(allowance{l, f}, true); !isKnown {
+		logger.Warn("LIMITATION", "workflow", f.id, "limitation", l)
+	}
+}
+
+func (f *flow) hasMet(l limitation) bool {
+	_, found := allowances.Load(allowance{l, f})
+	return found
+}
+
+func countLimitations() map[limitation]int {
+	counts := map[limitation]int{}
+	for key := range allowances.Range {
+		counts[key.(allowance).limitation]++
+	}
+	return counts
+}
+
+// hasLostHold reports whether a flow has failed with LeaseLost, in a round that loses its locks.
+func (f *flow) hasLostHold(err error) bool {
+	return f.losesLocks() && strings.Contains(err.Error(), "the workflow no longer holds the lock")
+}
+
+// hasMissedDeadline reports whether an incident has made an activity miss its schedule-to-start or schedule-to-close timeout.
+func (f *flow) hasMissedDeadline(err error) bool {
+	failed, ok := errors.AsType[*temporal.ActivityError](err)
+	if !ok || !temporal.IsTimeoutError(err) {
+		return false
+	}
+	s := steps[failed.ActivityID()]
+	if s == nil || s.activityOptions().ScheduleToCloseTimeout == 0 {
+		return false
+	}
+	hadOnlyTheVictim := f.hasVictim() && f.is("workers", "late")
+	d := deliveriesOf(s.id)
+	wasInFrozenPoll := f.hasIncident("worker-freeze") && isOfLostTask(err)
+	return f.losesTemporal() || hadOnlyTheVictim || d.isInVictim() || wasInFrozenPoll
+}
+
+// countStrandedWaiters counts the flows with an activity that the killed victim had received, but not started.
+func (r *round) countStrandedWaiters() {
+	for _, value := range deliveriesByID.Range {
+		if d := value.(*deliveries); r.victim.isKilled.Load() && d.isInVictim() && !d.hasStartedInVictim.Load() {
+			allow(strandedWaiter, flowOf(d.id))
+		}
+	}
+}
+
+// mayBeStale reports whether a cached state can be old. By docs/cached-states.md, it can for a minute after a loss of data.
+func (r *round) mayBeStale() bool {
+	at := r.lostAt.Load()
+	return r.losesData() && at != nil && time.Since(*at) < time.Minute
+}
+
+// hasLostLastWorker reports whether the worker that had to publish the flow's final event was killed or stopped.
+func (f *flow) hasLostLastWorker() bool {
+	id, _ := f.lastWorker.Load().(nodeID)
+	return f.end != "terminate" && id.isGone() // the client publishes a termination
+}
+
+// hasOverflowedBuffer reports whether a worker has dropped events of the flow from a buffer that had no room for the newest
+// status of each task. Only an app with a fan-out of activities has that many tasks.
+func (f *flow) hasOverflowedBuffer() bool {
+	hasFanOut := slices.ContainsFunc(f.flows, func(other *flow) bool { return other.steps[other.gateAt].kind == "many-activities" })
+	return f.is("events", "small") && hasFanOut && slices.Contains(f.early.gapReasons(), notifier.GapDropped)
+}
+
+// hasLostListing reports whether a Cluster has lost the flow's entry in the index of workflows. The sets of the index and the
+// flow's log can be on different masters, so one can lose its last writes while the others keep theirs.
+func (f *flow) hasLostListing() bool {
+	if f.deployment != "cluster" || !f.losesData() {
+		return false
+	}
+	for _, s := range f.masters() {
+		for _, set := range []string{"active", "ended", "failed"} {
+			if s.admin.ZScore(bg, "temporal-redis:"+f.name+":"+set, f.eventID(f.id)).Err() == nil {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// releaseOrphanedHolds acts as the operator for each hold whose release Redis has lost, if the worker that released it is gone.
+// It leaves other holds alone, because a running worker has to repeat its release.
+func (r *round) releaseOrphanedHolds() {
+	for _, s := range r.masters() {
+		s.eachKey("temporal-redis:*:l*", func(conn *redis.Conn, key string) {
+			value := conn.Get(bg, key).Val()
+			if !isLease(key) || len(value) < tokenBytes {
+				return
+			}
+			if _, wasReleased := r.releasedHolds.Load(value[:tokenBytes]); !wasReleased {
+				return
+			}
+			var lock struct{ Hold struct{ Workflow string } }
+			check(json.Unmarshal([]byte(value[tokenBytes:]), &lock))
+			if f := flowOf(lock.Hold.Workflow); f.hasLostReleaser() {
+				allow(lostRelease, f)
+				check(conn.Del(bg, key).Err())
+			}
+		})
+	}
+}
+
+func (f *flow) hasLostReleaser() bool {
+	for id := range f.releasers.Range {
+		if id.(nodeID).isGone() {
+			return true
+		}
+	}
+	return false
+}
+
+var (
+	missingPayloadPattern = regexp.MustCompile(`the payload (\w+) is not in Redis`)
+	workflowIDPattern     = regexp.MustCompile(`WorkflowID=(a\d+w\d+)`)
+)
+
+// payloadAlert reads the log, like an operator's alert, for the SDK's reports of tasks that cannot read a payload.
+type payloadAlert struct{}
+
+func (payloadAlert) Write(line []byte) (int, error) {
+	if message := missingPayloadPattern.Find(line); message != nil {
+		if id := workflowIDPattern.FindSubmatch(line); id != nil {
+			go terminateIfPayloadIsLost(taskError{FlowID: string(id[1]), Message: string(message)}) // the logger is locked
+		}
+	}
+	return len(line), nil
+}
+
+type taskError struct{ FlowID, Message string }
+
+// terminateIfPayloadIsLost acts as the operator for a workflow that cannot continue.
+var terminateIfPayloadIsLost = tellRound(func(e taskError) {
+	if f := flows[e.FlowID]; f.namesLostPayload(e.Message) {
+		allow(lostPayload, f)
+		_ = f.starter.TerminateWorkflow(bg, f.id, "", "a payload is lost") // it may have closed
+	}
+})
+
+// namesLostPayload reports whether an error is about a missing payload that the failed master had stored.
+func (r *round) namesLostPayload(message string) bool {
+	match := missingPayloadPattern.FindStringSubmatch(message)
+	if match == nil {
+		return false
+	}
+	_, wasStored := r.storedPayloads.Load(match[1])
+	return wasStored
+}
