@@ -46,7 +46,8 @@ func (c *connection) flags(f *pflag.FlagSet) {
 		"prefix of the Redis keys, if the workers set one; not Temporal's namespace (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
 	timeoutUsage := "how long to wait for Redis"
 	if c.readsLocks {
-		timeoutUsage = "how long the whole command may take; by default it bounds only each request, and the search for deadlocks"
+		timeoutUsage = "how long the whole command may take; without this flag, a listing has no overall limit, " +
+			"and the default applies to other work, such as the search for deadlocks"
 	}
 	f.DurationVar(&c.timeout, "timeout", 10*time.Second, timeoutUsage)
 }
@@ -56,7 +57,7 @@ func (c *connection) eventFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.channelPrefix, "channel-prefix", "", "prefix of the channels, if the workers set one (ChannelPrefix)")
 	f.BoolVar(&c.sharded, "sharded", false, "the workers publish by sharded pub/sub (ShardedEvents)")
 	f.StringVar(&c.temporalAddress, "temporal", "",
-		"host:port of Temporal, which knows what no worker publishes; or env, to connect as the temporal CLI does: "+
+		"host:port of Temporal, to see terminations and other changes that no worker publishes; or env, to connect as the temporal CLI does: "+
 			"by the TEMPORAL_* variables and the default profile, with TLS and API keys (default: none)")
 	f.StringVar(&c.temporalProfile, "temporal-profile", "", "connect to Temporal with this profile of the temporal CLI")
 }

@@ -30,7 +30,7 @@ func listLimits(s streams, env lookup) *cobra.Command {
 		Short: "List limits, and override or pause them without a deploy",
 		Long: "List the limits of task queues (KIND queue) and of WithLimit (KIND limit): why activities wait, the permits " +
 			"in use, the tokens left, how many activities wait, how many start in a minute, and in what time the backlog will drain. " +
-			"The accounts of model providers follow, with what they have left.\n\n" +
+			"The accounts of model providers follow, with their remaining quota.\n\n" +
 			"The backlog of a task queue is in Temporal, so WAITING and DRAIN need --temporal for it. " +
 			"If the workers have lock masters, set both REDIS_URL and REDIS_LOCK_URLS as they do.",
 		Args: cobra.NoArgs,

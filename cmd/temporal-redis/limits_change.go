@@ -56,7 +56,7 @@ func setLimit(s streams, env lookup) *cobra.Command {
 	}
 	c.addFlags(cmd)
 	cmd.Flags().Var((*durationFlag)(&c.duration), "for",
-		"how long the override lasts, such as 30m or 1d; then an earlier one applies again (default: until limits reset)")
+		"how long the override lasts, such as 30m or 1d; then any previous override applies again (default: until limits reset)")
 	cmd.Flags().Var((*countFlag)(&c.to.TokensPerMinute), "tokens-per-minute", "the token budget of a task queue's limit, such as 400k or 1.5M")
 
 	c.apply = func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {

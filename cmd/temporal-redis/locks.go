@@ -38,10 +38,10 @@ func locks(s streams, env lookup) *cobra.Command {
 			"A lock of RunLocked or RunLimited has the holder \"workflow\", and no task or TTL. " +
 			"The list also names lock masters that have restarted and grant no locks yet.\n\n" +
 			"With --temporal, a line below the table explains each probable deadlock of RunLocked and RunLimited, and has the command " +
-			"that ends it; --json gives its holds the same number in the field \"deadlock\". " +
+			"that ends it. With --json, the holds of one deadlock have the same number in the field \"deadlock\". " +
 			"The search reads the pending activities, histories and open children of the holders that others wait for, until --timeout. " +
-			"A holder is not reported while an activity inside its hold can run, as far as events show. " +
-			"If none is pending, its children's activities count, so one busy child can hide a deadlock.\n\n" +
+			"A workflow does not count as deadlocked while its status events show that an activity inside its hold can still run. " +
+			"If the hold has no pending activity, the search looks at the workflow's children instead, so one busy child can hide a deadlock.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
