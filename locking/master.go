@@ -31,6 +31,7 @@ type master struct {
 	maxSilence time.Duration // silentAfter, except in tests
 	log        *slog.Logger
 	leftovers  leftovers
+	repeats    *repeats
 
 	deniesBlocking atomic.Bool               // the last BZPOPMIN was denied or unknown
 	keyDeniedAt    atomic.Pointer[time.Time] // see keyDenialTTL; nil if no key of BZPOPMIN was denied yet
@@ -54,6 +55,7 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 		leftovers:  leftovers{background: b, ids: make(map[any]bool)},
 		changes:    new(atomic.Int64),
 	}
+	m.repeats = newRepeats(b.closing, m)
 	if one, ok := client.(*redis.Client); ok {
 		changes := m.changes // the client keeps its hooks, and must not keep the master
 		one.AddHook(dialHook(func(net.Conn, error) { changes.Add(1) }))
