@@ -9,6 +9,9 @@ import (
 
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/interceptor"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
+	"github.com/compozy/temporal-redis/redisstate"
 )
 
 // heartbeatCounter stands for the SDK.
@@ -87,6 +90,30 @@ func TestWatchLine_leaves_the_code_its_whole_heartbeat_timeout(t *testing.T) {
 				if got := sdk.sent.Load(); got != test.want {
 					t.Errorf("%s: got %d heartbeats after %v; want %d", name, got, wait, test.want)
 				}
+			}
+		})
+	}
+}
+
+// slowMonitors need a minute for their probes.
+type slowMonitors struct {
+	monitors
+	deniesUser bool
+}
+
+func (m *slowMonitors) AwaitProbes(context.Context) {
+	<-time.After(time.Minute)
+	m.isOutage = m.deniesUser
+}
+
+func TestFailedByOutage_waits_for_the_probes_after_a_denial(t *testing.T) {
+	t.Parallel()
+	for _, deniesUser := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			a, m := attemptOf(t, Options{}), &slowMonitors{deniesUser: deniesUser}
+			a.worker.optional, a.res.Health = wiring.Resolve(m), m
+			if got := (storeWaiter{waiter: a.waiter}).failedByOutage(t.Context(), redisstate.ErrDenied); got != deniesUser {
+				t.Errorf("got an outage: %t; want %t", got, deniesUser)
 			}
 		})
 	}
