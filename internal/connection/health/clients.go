@@ -1,0 +1,148 @@
+package health
+
+import (
+	"context"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+const (
+	// probePool is the size of the pool for probes, which use one connection at a time.
+	probePool = 2
+	// probeIdle is the time after which an unused connection is closed: a network may drop it between two probes.
+	probeIdle = 3 * time.Second
+)
+
+// clients chooses the client for each probe. Only the goroutine of the Monitor uses it.
+//
+// Probes have a client of their own, which is replaced after a failure. A probe then has to connect within its second.
+// That is how it notices a recovery quickly, but a slow handshake would look like an outage forever. So while probes
+// time out, a spare client connects in the background. If the spare is connected and a probe still times out, the
+// following probes use the spare.
+type clients struct {
+	monitored redis.UniversalClient
+	external  bool // see Options.Host
+	key       *writtenKey
+	traffic   *connector // connects the monitored client
+
+	own         redis.UniversalClient // only for probes; nil until the next probe creates it
+	ownWasSpare bool                  // so handshakes are known to be slow
+	spare       *connector            // nil unless probes time out
+	spareResult *result               // the spare's last result when the current probe started; may be nil
+}
+
+func newClients(monitored redis.UniversalClient, o Options) clients {
+	key := &writtenKey{space: o.Space}
+	return clients{monitored: monitored, external: o.Host, key: key, traffic: newConnector(monitored, key)}
+}
+
+// choose returns the probes' own client. If the monitored client cannot be copied, because the application created it or
+// its type is unknown, choose returns the monitored client, and marks ctx for IsProbe.
+func (c *clients) choose(ctx context.Context) (context.Context, redis.UniversalClient) {
+	if c.spare != nil {
+		c.spareResult = c.spare.last.Load()
+	}
+	if c.own == nil && !c.external {
+		c.own = redisdial.Separate(c.monitored, setProbeOptions)
+	}
+	if c.own != nil {
+		return ctx, c.own
+	}
+
+	ctx = context.WithValue(ctx, probeKey{}, true)
+	if single, ok := c.monitored.(*redis.Client); ok {
+		return ctx, single.WithTimeout(probeTimeout)
+	}
+	return ctx, c.monitored
+}
+
+// prepareNext prepares the clients for the next probe, after a probe with the result r. lastFailure is the reason in
+// the Monitor's status, which does not include r yet.
+func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
+	// Requests for locks have short deadlines too, so the monitored client may need the same help as the probes.
+	usesMonitored := c.own == nil
+	if (usesMonitored || c.ownWasSpare) && lastFailure == rediserr.ReasonTimeout {
+		c.traffic.start()
+	}
+	if usesMonitored {
+		return
+	}
+
+	reason := rediserr.ReasonOf(r.err)
+	if !r.usable && reason != rediserr.ReasonDenied {
+		// The next probe gets a new client: this one's connection may be half-open, and a Cluster's
+		// nodes may come back with other addresses.
+		_ = c.closeOwn()
+	}
+	switch {
+	case reason == rediserr.ReasonTimeout && c.spareResult.isBetterThan(r):
+		_ = c.closeOwn()
+		c.own, c.ownWasSpare = c.takeSpare(), true
+	case reason == rediserr.ReasonTimeout:
+		c.connectSpare(r)
+	case !reason.AboutConnection():
+		c.closeSpare()
+	}
+}
+
+// connectSpare lets the spare client try to connect, unless it has just done better than the failed probe. Its
+// connections then have to stay free for the probes.
+func (c *clients) connectSpare(failed result) {
+	if c.spare == nil {
+		c.spare = newConnector(redisdial.Separate(c.monitored, setSpareOptions), c.key)
+	}
+	if !c.spare.last.Load().isBetterThan(failed) {
+		c.spare.start()
+	}
+}
+
+// takeSpare removes the spare client, and returns it.
+func (c *clients) takeSpare() redis.UniversalClient {
+	spare := c.spare
+	c.spare, c.spareResult = nil, nil
+	spare.cancel()
+	return spare.client
+}
+
+// close closes all clients except the monitored one.
+func (c *clients) close() error {
+	c.traffic.cancel()
+	c.closeSpare()
+	return c.closeOwn()
+}
+
+func (c *clients) closeSpare() {
+	if c.spare != nil {
+		_ = c.takeSpare().Close()
+	}
+}
+
+func (c *clients) closeOwn() error {
+	if c.own == nil {
+		return nil
+	}
+	err := c.own.Close()
+	c.own, c.ownWasSpare = nil, false
+	return err
+}
+
+// setProbeOptions sets short timeouts and a small pool.
+func setProbeOptions(o *redis.Options) {
+	o.DialTimeout = probeTimeout
+	o.ReadTimeout = probeTimeout
+	o.WriteTimeout = probeTimeout
+	o.PoolTimeout = probeTimeout
+	o.PoolSize = probePool
+	o.ConnMaxIdleTime = probeIdle
+}
+
+// setSpareOptions keeps the timeouts of the monitored client; the context of a probe still ends it after a second. Idle
+// connections stay open, because the probes would report an outage during each new handshake.
+func setSpareOptions(o *redis.Options) {
+	o.PoolSize = probePool
+	o.ConnMaxIdleTime = -1 // no limit
+}

@@ -1,0 +1,173 @@
+package health
+
+import (
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// network has servers in memory, for use with synctest. They reply OK to each command.
+type network struct {
+	ctx       context.Context
+	handshake atomic.Int64 // how long the first reply on a connection takes
+	conns     sync.Map     // the address of each open connection
+	hangs     sync.Map     // has the addresses that do not respond
+	dials     atomic.Int64
+}
+
+func (n *network) dial(_ context.Context, _, addr string) (net.Conn, error) {
+	client, server := net.Pipe()
+	n.dials.Add(1)
+	n.conns.Store(server, addr)
+	go func() {
+		defer n.conns.Delete(server)
+		reply, delay := "%0\r\n", time.Duration(n.handshake.Load()) // for HELLO
+		for request := make([]byte, 1024); ; reply, delay = "+OK\r\n", time.Millisecond {
+			if _, err := server.Read(request); err != nil {
+				return
+			}
+			select {
+			case <-time.After(delay):
+			case <-n.ctx.Done():
+			}
+			if _, hangs := n.hangs.Load(addr); !hangs {
+				_, _ = server.Write([]byte(reply))
+			}
+		}
+	}()
+	return client, nil
+}
+
+func (n *network) reset(addr string) {
+	for conn, to := range n.conns.Range {
+		if to == addr {
+			_ = conn.(net.Conn).Close()
+		}
+	}
+}
+
+func (n *network) open() (conns int) {
+	for range n.conns.Range {
+		conns++
+	}
+	return conns
+}
+
+// monitorOnNetwork returns a started monitor of the server "a", or of a Cluster with the masters "a" and "b".
+func monitorOnNetwork(t *testing.T, isCluster, isHost bool, handshake time.Duration) (*Monitor, redis.UniversalClient, *network) {
+	advance(100 * 365 * 24 * time.Hour) // synctest starts in 2000, but redisdial needs a time after the start of the process
+	n := &network{ctx: t.Context()}
+	n.handshake.Store(int64(handshake))
+	options := redis.UniversalOptions{
+		Addrs: []string{"a"}, Dialer: n.dial, ReadTimeout: 10 * time.Second, ContextTimeoutEnabled: true, MaxRetries: -1, Protocol: 2,
+		DisableIdentity: true, MaintNotificationsConfig: redisdial.NoMaintenance(),
+	}
+	var client redis.UniversalClient
+	if isCluster {
+		cluster := options.Cluster()
+		cluster.NewClient, cluster.DisableRoutingPolicies = redisdial.NewClient, true
+		cluster.ClusterSlots = func(context.Context) ([]redis.ClusterSlot, error) {
+			return []redis.ClusterSlot{{End: 8191, Nodes: []redis.ClusterNode{{Addr: "a"}}}, {Start: 8192, End: 16383, Nodes: []redis.ClusterNode{{Addr: "b"}}}}, nil
+		}
+		client = redis.NewClusterClient(cluster)
+	} else {
+		client = redisdial.NewClient(options.Simple())
+	}
+	o := testOptions(t)
+	o.Host = isHost
+	m := New(client, o)
+	m.Start()
+	t.Cleanup(func() {
+		_ = m.Close()
+		_ = client.Close()
+		advance(time.Minute)
+		if n.open() > 0 {
+			t.Errorf("got %d open connections after Close", n.open())
+		}
+	})
+	return m, client, n
+}
+
+func wantStateAfter(t *testing.T, m *Monitor, d time.Duration, want State) {
+	t.Helper()
+	advance(d)
+	if got := m.Status(); got.State != want {
+		t.Fatalf("got %v (%s) after %v; want %v", got.State, got.Reason, d, want)
+	}
+}
+
+func TestMonitor_is_up_if_the_client_can_connect_within_its_own_timeouts(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ isCluster, isHost bool }{
+		"one server":                       {},
+		"a Cluster":                        {isCluster: true},
+		"the application's client":         {isHost: true},
+		"the application's Cluster client": {isCluster: true, isHost: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				m, client, n := monitorOnNetwork(t, test.isCluster, test.isHost, 4*time.Second)
+				wantStateAfter(t, m, 30*time.Second, Up)
+				brief, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				if err := client.Set(brief, "lock", "", 0).Err(); err != nil {
+					t.Errorf("got %v for a request with a short deadline; want an open connection", err)
+				}
+
+				since := m.Status().Since
+				for range 60 { // there are no probes while traffic succeeds
+					m.Observe(nil, rediserr.OK)
+					advance(time.Second / 2)
+				}
+				wantStateAfter(t, m, 30*time.Second, Up)
+				if !m.Status().Since.Equal(since) {
+					t.Error("the first probe after the traffic has failed")
+				}
+
+				n.reset("a")
+				wantStateAfter(t, m, 30*time.Second, Up)
+				n.hangs.Store("a", true)
+				n.hangs.Store("b", true)
+				wantStateAfter(t, m, 3200*time.Millisecond, Down)
+			})
+		})
+	}
+}
+
+func TestMonitor_uses_a_slow_Cluster_in_which_one_master_hangs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, _, n := monitorOnNetwork(t, true, false, 2*time.Second)
+		n.hangs.Store("a", true)
+		wantStateAfter(t, m, time.Minute, Degraded)
+		n.hangs.Clear()
+		wantStateAfter(t, m, time.Minute, Up)
+	})
+}
+
+func TestMonitor_does_not_wait_for_its_spare_client_after_a_hang(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, _, n := monitorOnNetwork(t, false, false, time.Millisecond)
+		n.hangs.Store("a", true)
+		wantStateAfter(t, m, time.Minute, Down)
+		if dials, open := n.dials.Load(), n.open(); dials > 65 || open > 2 {
+			t.Errorf("got %d dials in a minute, and %d open connections; want about one dial a second, and 2", dials, open)
+		}
+		n.hangs.Clear()
+		wantStateAfter(t, m, 1300*time.Millisecond, Up)
+		if n.open() != 1 {
+			t.Errorf("got %d open connections after the recovery; want 1", n.open())
+		}
+	})
+}

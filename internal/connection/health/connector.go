@@ -1,0 +1,77 @@
+package health
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+)
+
+// maxConnectTime bounds one try of a connector whose client has very long timeouts, or none.
+const maxConnectTime = time.Minute
+
+// connector opens the connections of a client in the background, and leaves them in the client's pool. go-redis drops a
+// new connection if the deadline of its first command passes during the handshake. So where a handshake takes longer
+// than a probe may, probes would never get a connection. A connector takes as long as the client's own timeouts allow.
+type connector struct {
+	client redis.UniversalClient
+	key    *writtenKey
+	isBusy atomic.Bool
+	last   atomic.Pointer[result] // of the last try that has finished; nil before that
+
+	ctx    context.Context
+	cancel context.CancelFunc // ends the retries of a try in flight
+}
+
+func newConnector(client redis.UniversalClient, key *writtenKey) *connector {
+	c := &connector{client: client, key: key}
+	c.ctx, c.cancel = context.WithCancel(context.WithValue(context.Background(), probeKey{}, true))
+	return c
+}
+
+// start starts a try to connect, unless one is in flight. It does not block.
+func (c *connector) start() {
+	if c.isBusy.Swap(true) {
+		return
+	}
+	go func() {
+		defer c.isBusy.Store(false)
+		ctx, cancel := context.WithTimeout(c.ctx, maxConnectTime)
+		defer cancel()
+		c.last.Store(new(c.connect(ctx)))
+	}()
+}
+
+// connect writes the probes' key to each master. PING would not do: Redis may answer it while all writes hang.
+// The result is usable if a master has responded, and has no error if all have.
+func (c *connector) connect(ctx context.Context) result {
+	cluster, isCluster := c.client.(*redis.ClusterClient)
+	if !isCluster {
+		err := unlessReply(c.key.write(ctx, c.client))
+		return result{usable: err == nil, err: err}
+	}
+	// Replicas need connections too, because go-redis queries a random node for the slots.
+	_ = cluster.ForEachShard(ctx, func(ctx context.Context, node *redis.Client) error { return node.Ping(ctx).Err() })
+	_ = c.key.write(ctx, cluster) // before its first command, a Cluster client loads the large reply of COMMAND
+
+	var someMasterResponds atomic.Bool
+	err := cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+		err := unlessReply(c.key.writeTo(ctx, cluster, master))
+		if err == nil {
+			someMasterResponds.Store(true)
+		}
+		return err
+	})
+	return result{usable: someMasterResponds.Load(), err: err}
+}
+
+// unlessReply returns nil for an error reply, which has needed a connection too. Otherwise it returns err.
+func unlessReply(err error) error {
+	if rediserr.IsReply(err) {
+		return nil
+	}
+	return err
+}
