@@ -37,7 +37,7 @@
 //	UpdateActivityOptions             asks for 30 s more, from 10 s before a timeout; takes that time back when the
 //	                                  next attempt starts; allows one attempt more before a requeue
 //	RecordActivityTaskHeartbeat       keeps a waiting attempt alive, and learns of a cancellation (heartbeats.go)
-//	PauseActivity, UnpauseActivity    surround the failure that requeues an attempt after schedule-to-close
+//	PauseActivity, UnpauseActivity    surround the failure that requeues an attempt after schedule-to-close (unpause.go)
 //	DescribeWorkflowExecution         is an attempt whose heartbeat is overdue still alive? was it reset?
 //	                                  has the workflow of a lock holder closed, or canceled it? (Runs)
 //	                                  have the canceled activities of a run closed? why has the last attempt

@@ -60,6 +60,8 @@ func (s *server) resourceID() string { return "workflow:" + s.execution.GetWorkf
 // errClientClosed is final, so the clock of a task that a stopped worker has dropped asks for no more time.
 var errClientClosed = serviceerror.NewNotFound("the client is closed")
 
+func (s *server) isClosed() bool { return s.conn != nil && s.conn.GetState() == connectivity.Shutdown }
+
 // getOptions returns the activity's options. The cheapest request for that is an update of no field.
 func (s *server) getOptions(ctx context.Context) (options, error) {
 	return s.setOptions(ctx, options{}, options{})
@@ -70,7 +72,7 @@ func (s *server) setOptions(ctx context.Context, from, to options) (options, err
 	update, mask := updateOf(from, to, s.policy())
 	var present *activitypb.ActivityOptions
 	err := orSuccessor(ctx, func() error {
-		if s.conn != nil && s.conn.GetState() == connectivity.Shutdown {
+		if s.isClosed() {
 			return errClientClosed
 		}
 		response, err := s.service.UpdateActivityOptions(ctx, &workflowservice.UpdateActivityOptionsRequest{
@@ -215,6 +217,9 @@ func (s *server) pause(ctx context.Context) error {
 // unpause resumes the activity after a random time of at most jitter.
 func (s *server) unpause(ctx context.Context, jitter time.Duration) error {
 	return orSuccessor(ctx, func() error {
+		if s.isClosed() {
+			return errClientClosed
+		}
 		_, err := s.service.UnpauseActivity(ctx, &workflowservice.UnpauseActivityRequest{
 			Namespace: s.namespace, Execution: s.execution, Activity: &workflowservice.UnpauseActivityRequest_Id{Id: s.activityID},
 			Jitter: durationpb.New(jitter),
