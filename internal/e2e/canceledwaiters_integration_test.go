@@ -8,9 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
@@ -54,6 +58,41 @@ func TestCodeOfAnUnwantedActivityDoesNotStart(t *testing.T) {
 			must(t, s.hold(ctx, t, s.queue).Release(ctx))
 		})
 	}
+}
+
+// The wait is shorter than a second, and the attempt learns of the termination from the heartbeat that ends the wait.
+func TestCodeDoesNotStartAfterTheLastHeartbeatOfItsWaitWasRejected(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	waits, ended := make(chan struct{}), make(chan error, 1)
+	var heartbeats atomic.Int32
+	rejectSecond := func(ctx context.Context, method string, in, out any, c *grpc.ClientConn, send grpc.UnaryInvoker, o ...grpc.CallOption) error {
+		if _, isHeartbeat := in.(*workflowservice.RecordActivityTaskHeartbeatRequest); !isHeartbeat {
+			return send(ctx, method, in, out, c, o...)
+		}
+		if heartbeats.Add(1) > 1 {
+			return status.Error(codes.NotFound, "workflow execution already completed")
+		}
+		close(waits)
+		<-ctx.Done()
+		return status.FromContextError(ctx.Err()).Err()
+	}
+	o := observedBy(&observer{begins: func([]any) {}, ends: func(err error) { ended <- err }})
+	dial := client.ConnectionOptions{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(rejectSecond)}}
+	s := newSetupOn(t, true, client.Options{ConnectionOptions: dial}, &o)
+	s.serve(t, o, func(context.Context) error {
+		t.Error("the code has started")
+		return nil
+	})
+
+	lease := s.hold(ctx, t, s.queue)
+	options := attempts(1)
+	options.HeartbeatTimeout = time.Minute
+	s.start(ctx, t, callActivities, calls{Options: options, Lock: s.queue})
+	<-waits
+	must(t, lease.Release(ctx))
+	<-ended
+	must(t, s.hold(ctx, t, s.queue).Release(ctx))
 }
 
 // withdraw terminates a run, or cancels it and waits until its activity is asked to cancel.
