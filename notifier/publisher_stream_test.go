@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -201,4 +202,25 @@ func TestStream_reaches_a_subscriber_to_all_that_has_missed_its_message(t *testi
 	if got := (listing{active: true}).followedBy(listing{isStream: true}); !got.active {
 		t.Error("a stream event has removed its workflow from the index")
 	}
+}
+
+// expiring is a context whose deadline has passed, but whose timer has not fired yet.
+type expiring struct{ context.Context }
+
+func (expiring) Deadline() (time.Time, bool) { return time.Now(), true }
+
+func TestStream_loses_no_event_to_the_deadline_of_another(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestSink()
+		p := testPublisher(t, s, PublisherOptions{Timeout: 3 * time.Second})
+		defer p.Close(t.Context())
+		s.set(func() { s.once, s.hangs = os.ErrDeadlineExceeded, map[string]bool{"a": true} })
+		if err := appendToken(expiring{t.Context()}, p, "a/late"); err == nil {
+			t.Fatal("the late token was accepted")
+		}
+		<-time.After(400 * time.Millisecond)
+		s.set(func() { s.hangs = nil })
+		testinfra.Must(t, appendToken(t.Context(), p, "a/reply"))
+	})
 }
