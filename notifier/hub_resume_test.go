@@ -14,11 +14,11 @@ func TestGapBefore_at_the_ends_of_a_log(t *testing.T) {
 		want string
 	}{
 		"one event is trimmed":            {from: position{epoch: epoch, id: 11}, log: log, want: GapTrimmed},
-		"the next event is the oldest":    {from: position{epoch: epoch, id: 12, body: "12"}, log: log},
-		"after the oldest":                {from: position{epoch: epoch, id: 13, body: "13"}, log: log},
-		"the oldest was replaced":         {from: position{epoch: epoch, id: 13, body: "lost"}, log: log, want: GapRestarted},
-		"after the newest":                {from: position{epoch: epoch, id: 14, body: "14"}, log: log},
-		"the newest was replaced":         {from: position{epoch: epoch, id: 14, body: "lost"}, log: log, want: GapRestarted},
+		"the next event is the oldest":    {from: position{epoch: epoch, id: 12, hash: hashOf("12")}, log: log},
+		"after the oldest":                {from: position{epoch: epoch, id: 13, hash: hashOf("13")}, log: log},
+		"the oldest was replaced":         {from: position{epoch: epoch, id: 13, hash: hashOf("lost")}, log: log, want: GapRestarted},
+		"after the newest":                {from: position{epoch: epoch, id: 14, hash: hashOf("14")}, log: log},
+		"the newest was replaced":         {from: position{epoch: epoch, id: 14, hash: hashOf("lost")}, log: log, want: GapRestarted},
 		"one event was lost":              {from: position{epoch: epoch, id: 15}, log: log, want: GapRestarted},
 		"the start of a whole log":        {log: &view{epoch: epoch, seq: 12, bodies: []string{"11", "12"}}},
 		"only the first event is trimmed": {log: &view{epoch: epoch, seq: 12, bodies: []string{"12"}}, want: GapTrimmed},
