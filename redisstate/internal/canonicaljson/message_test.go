@@ -97,3 +97,54 @@ func TestMessages_keep_a_Value_that_is_null(t *testing.T) {
 		t.Error("a message without such a field would be parsed twice")
 	}
 }
+
+func TestMessages_keep_the_defaults_of_their_reader(t *testing.T) {
+	t.Parallel()
+	null, yes := structpb.NewNullValue(), structpb.NewBoolValue(true)
+	got := &openapi.Swagger{Info: &openapi.Info{Version: "1", Extensions: map[string]*structpb.Value{"b": yes}}}
+	want := &openapi.Swagger{
+		Info: &openapi.Info{Version: "1", Extensions: map[string]*structpb.Value{"a": null, "b": yes}},
+		Tags: []*openapi.Tag{{Extensions: map[string]*structpb.Value{"c": null}}},
+	}
+	err := Unmarshal([]byte(`{"info":{"extensions":{"a":null}},"tags":[{"extensions":{"c":null}}]}`), got)
+	if err != nil || !proto.Equal(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+}
+
+func TestHasNull_ignores_strings(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]bool{
+		`{"a":null}`: true, `["\\",null]`: true, `["\"",null]`: true,
+		`{"null":"nullable"}`: false, `["\":null"]`: false, `["\\","null",true,false,1e3]`: false,
+	} {
+		if got := hasNull([]byte(text)); got != want {
+			t.Errorf("%s: got %t; want %t", text, got, want)
+		}
+	}
+}
+
+func TestMessages_inside_a_value_are_only_read(t *testing.T) {
+	t.Parallel()
+	type Timeout struct{ durationpb.Duration }
+	type step struct {
+		*Timeout
+		Name   string            `json:",omitempty"`
+		Labels map[string]string `json:",omitzero"`
+	}
+	empty := map[string]string{} // {} starts the search for lost parts
+	for name, create := range map[string]func() any{
+		"a field":           func() any { return []any{empty, durationpb.New(time.Hour)} },
+		"a submessage":      func() any { return []any{empty, &apipb.Api{Methods: []*apipb.Method{{Name: "a"}}}} },
+		"an empty message":  func() any { return []any{&apipb.Api{Methods: []*apipb.Method{}}} },
+		"a nil wrapper":     func() any { return []any{empty, step{Name: "a"}} },
+		"the same, on top":  func() any { return &step{Labels: empty} },
+		"a wrapper, on top": func() any { return &Timeout{durationpb.Duration{Seconds: 1}} },
+	} {
+		value := create()
+		text, err := Marshal(value)
+		if lost := Lost(value, text); err != nil || lost != "" || !reflect.DeepEqual(value, create()) {
+			t.Errorf("%s: got %v, the loss %q, and afterwards %#v; want the value unchanged", name, err, lost, value)
+		}
+	}
+}
