@@ -21,39 +21,59 @@ func (d *Driver) Retrieve(ctx converter.StorageDriverRetrieveContext, claims []c
 	defer done()
 	all := make([]*commonpb.Payload, len(claims))
 	for i, claim := range claims {
-		err := ctx.GetLimiter().Permit(within, claim, func() error {
-			raw, err := d.read(within, claim.ClaimData)
-			if err != nil {
-				return err
-			}
-			all[i] = new(commonpb.Payload)
-			return proto.Unmarshal(raw, all[i])
-		})
+		raw, err := d.retrieve(within, ctx, claim)
 		if err != nil {
 			if gaveUpWaiting := rediserr.IsTransient(err) || within.Err() != nil; gaveUpWaiting {
 				activitytask.PayloadUnread()
 			}
 			return nil, err
 		}
+		all[i] = new(commonpb.Payload)
+		if err := proto.Unmarshal(raw, all[i]); err != nil {
+			return nil, err
+		}
 	}
 	return all, nil
 }
 
-// read returns the bytes of a payload, which other readers share.
+// retrieve tries to read a payload with one of the SDK's permits. If Redis is unavailable, it then waits without the permit.
+func (d *Driver) retrieve(
+	ctx context.Context, call converter.StorageDriverRetrieveContext, claim converter.StorageDriverClaim,
+) (raw []byte, err error) {
+	var conn *redisstate.Conn
+	mustWait := false
+	err = call.GetLimiter().Permit(ctx, claim, func() (err error) {
+		if text := claim.ClaimData[claimPayload]; text != "" {
+			raw, err = base64.StdEncoding.DecodeString(text)
+			return err
+		}
+		if conn, _, err = d.connect(ctx); err != nil {
+			return err
+		}
+		once, cancel := whileAvailable(ctx, conn)
+		defer cancel()
+		raw, err = d.read(once, claim.ClaimData)
+		mustWait = err != nil && (rediserr.IsTransient(err) || once.Err() != nil)
+		return err
+	})
+	if !mustWait {
+		return raw, err
+	}
+	isStopping := func() bool { return d.stopping.Load() > 0 }
+	err = throughOutages(ctx, conn, d.waitingReads, isStopping, func(ctx context.Context) (err error) {
+		raw, err = d.read(ctx, claim.ClaimData)
+		return err
+	})
+	return raw, err
+}
+
+// read returns the bytes of a payload in Redis, which other readers share.
 func (d *Driver) read(ctx context.Context, claim map[string]string) ([]byte, error) {
-	if text := claim[claimPayload]; text != "" {
-		return base64.StdEncoding.DecodeString(text)
-	}
-	conn, _, err := d.connect(ctx)
-	if err != nil {
-		return nil, err
-	}
 	store, err := d.storeOf(ctx, claim[claimNamespace])
 	if err != nil {
 		return nil, err
 	}
 	key := redisstate.Key{ID: claim[claimID], Digest: redisstate.Digest(claim[claimDigest])}
-	ctx = throughOutages(ctx, conn, func() bool { return d.stopping.Load() > 0 })
 	raw, _, err := redisstate.For[[]byte](store).Get(ctx, key) // JSON has bytes in base64
 	if errors.Is(err, redisstate.ErrNotFound) {
 		return nil, fmt.Errorf("worker: the payload %s is not in Redis any more, and history has only its id: "+

@@ -1,0 +1,105 @@
+package payloads
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2/server"
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/sdk/converter"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+// permits is the SDK's limiter.
+type permits[T any] struct{ *semaphore.Weighted }
+
+func (p permits[T]) Permit(ctx context.Context, _ T, call func() error) error {
+	if err := p.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer p.Release(1)
+	return call()
+}
+
+// partialOutage has a driver whose Redis rejects the commands for some payloads, like a Cluster in which one master fails.
+type partialOutage struct {
+	*Driver
+	rejections sync.Map // *atomic.Int32 by the payload's id
+}
+
+func newPartialOutage(t *testing.T) *partialOutage {
+	redis := mini.Start(t)
+	o := &partialOutage{Driver: newDriver(t, redisstate.Options{URL: "redis://" + redis.Addr(), MaxRetries: -1})}
+	redis.Server().SetPreHook(func(peer *server.Peer, _ string, args ...string) bool {
+		if len(args) == 0 {
+			return false
+		}
+		found, _ := o.rejections.Load(strings.TrimPrefix(args[0], "test:payloads:config:"))
+		count, isRejected := found.(*atomic.Int32)
+		if isRejected {
+			count.Add(1)
+			peer.WriteError("CLUSTERDOWN Hash slot not served")
+		}
+		return isRejected
+	})
+	return o
+}
+
+func (o *partialOutage) reject(payload *commonpb.Payload) (commands *atomic.Int32, repair func()) {
+	raw, _ := encode(payload)
+	commands = new(atomic.Int32)
+	o.rejections.Store(idOf(raw), commands)
+	return commands, func() { o.rejections.Delete(idOf(raw)) }
+}
+
+func testContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func TestPayload_that_waits_delays_no_other(t *testing.T) {
+	t.Parallel()
+	for name, reads := range map[string]bool{"reads": true, "writes": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, d, onePermit := testContext(t), newPartialOutage(t), semaphore.NewWeighted(1)
+			d.waitingReads, d.waitingWrites = semaphore.NewWeighted(1), semaphore.NewWeighted(1)
+			d.history.takeInOutage(ctx, routeOf(ctx, order.Target), roomInHistory)
+			startWaiting := func(payload *commonpb.Payload) (repair func() error) {
+				claim := converter.StorageDriverClaim{ClaimData: storeAndReadBack(t, d.Driver, payload)}
+				rejected, accept := d.reject(payload)
+				result := make(chan error, 1)
+				go func() {
+					var err error
+					if reads {
+						_, err = d.retrieve(ctx, converter.StorageDriverRetrieveContext{Limiter: permits[converter.StorageDriverClaim]{onePermit}}, claim)
+					} else {
+						call := order
+						call.Limiter = permits[*commonpb.Payload]{onePermit}
+						_, err = d.store(ctx, call, payload)
+					}
+					result <- err
+				}()
+				testinfra.EventuallyContext(ctx, t, "the payload is retried", func() bool { return rejected.Load() > 4 })
+				return func() error {
+					accept()
+					return <-result
+				}
+			}
+			repairFirst, repairSecond := startWaiting(payloadOf(1)), startWaiting(payloadOf(2))
+			if err := errors.Join(repairSecond(), repairFirst()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
