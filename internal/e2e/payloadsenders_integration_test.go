@@ -94,7 +94,11 @@ func callsOfAClient(ctx context.Context, s *setup) map[string]func(id string) er
 		"query":       func(id string) error { return onlyError(c.QueryWorkflow(ctx, id, "", "q", document)) },
 		"termination": func(id string) error { return c.TerminateWorkflow(ctx, id, "", "", document) },
 		"completion":  func(id string) error { return c.CompleteActivityByID(ctx, "default", id, "", "1", document, nil) },
-		"schedule":    schedule,
+		"completion by token": func(string) error {
+			_ = c.CompleteActivity(ctx, []byte("unknown"), document, nil) // the server rejects the token
+			return nil
+		},
+		"schedule": schedule,
 		"update": func(id string) error {
 			return onlyError(c.UpdateWorkflow(ctx, client.UpdateWorkflowOptions{
 				WorkflowID: id, UpdateName: "u", Args: []any{document}, WaitForStage: client.WorkflowUpdateStageAccepted,

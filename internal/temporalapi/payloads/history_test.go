@@ -66,3 +66,23 @@ func TestBudget_bounds_what_a_workflow_keeps_and_sends(t *testing.T) {
 		}
 	}
 }
+
+func TestBudget_for_a_nearly_full_Redis_includes_the_payloads_of_an_outage(t *testing.T) {
+	t.Parallel()
+	b := newHistoryBudget()
+	b.takeInOutage(t.Context(), routeOf(t.Context(), order.Target), roomInHistory-100)
+	if b.takeForMemory(t.Context(), order.Target, 101) || !b.takeForMemory(t.Context(), order.Target, 100) {
+		t.Error("want room for exactly 100 more bytes")
+	}
+}
+
+func TestBudget_for_the_arguments_of_a_query_is_its_own(t *testing.T) {
+	t.Parallel()
+	s := newSDK()
+	for range 2 {
+		r := routeOf(OfQuery(t.Context()), converter.StorageDriverWorkflowInfo{WorkflowID: "order"})
+		if !s.fits(r, roomInHistory) || s.fits(r, 1) {
+			t.Error("want room for exactly 2 MB")
+		}
+	}
+}

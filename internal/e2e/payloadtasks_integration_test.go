@@ -1,0 +1,108 @@
+//go:build integration
+
+package e2e
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
+	"google.golang.org/grpc"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+)
+
+// recordTexts records a text of each size in a single workflow task.
+func recordTexts(ctx workflow.Context, sizes []int) error {
+	for _, size := range sizes {
+		workflow.SideEffect(ctx, func(workflow.Context) any { return strings.Repeat("x", size) })
+	}
+	return nil
+}
+
+func TestTaskThatAnOutageMakesTooLargeIsRetried(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, withExternalPayloads)
+	var failures atomic.Int32
+	count := requestHook(func(_ context.Context, request any) error {
+		if is[*workflowservice.RespondWorkflowTaskFailedRequest](request) {
+			failures.Add(1)
+		}
+		return nil
+	})
+	o := client.Options{Plugins: []client.Plugin{s.plugin}}
+	o.ConnectionOptions.DialOptions = []grpc.DialOption{count.dialOption(), grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(25_000))}
+	s.client = dialSetup(t, o).client
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(recordTexts) })
+	s.cut(ctx, t)
+
+	start := func(sizes ...int) client.WorkflowRun {
+		return s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}, recordTexts, sizes)
+	}
+	fitsWithReferences := start(20_000, 9000)
+	testinfra.EventuallyContext(ctx, t, "the task fails", func() bool { return failures.Load() > 0 })
+	must(t, start(20_000).Get(ctx, nil))
+	if err := start(20_000, 9000, 9000, 9000).Get(ctx, nil); !temporal.IsTerminatedError(err) {
+		t.Errorf("got %v for a task that is too large even with references; want a termination, as without the plugin", err)
+	}
+	s.proxy.Heal()
+	must(t, fitsWithReferences.Get(ctx, nil))
+}
+
+// fillHistory leaves too little room in history for a document.
+func fillHistory(ctx workflow.Context) error {
+	if err := workflow.SetQueryHandler(ctx, "document", func(string) (string, error) { return document, nil }); err != nil {
+		return err
+	}
+	return recordTexts(ctx, []int{1_990_000})
+}
+
+func TestQueriesNeedNoRoomInHistory(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newCuttable(t, withExternalPayloads)
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(fillHistory) })
+	s.cut(ctx, t)
+	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}, fillHistory)
+	must(t, run.Get(ctx, nil))
+	must(t, onlyError(s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), "document", document)))
+}
+
+func cancelImport(ctx workflow.Context) error {
+	options := attempts(1)
+	options.WaitForCancellation = true
+	return workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, options), "import").Get(ctx, nil)
+}
+
+// The SDK sends the last heartbeat after the code has returned, with a canceled context.
+func TestCanceledActivityWithLargeDetailsEndsAsCanceled(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL(), withExternalPayloads)
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(cancelImport)
+		register(r, "import", func(attempt context.Context) error {
+			id := activity.GetInfo(attempt).WorkflowExecution.ID
+			if err := s.client.CancelWorkflow(ctx, id, ""); err != nil {
+				return err
+			}
+			// Temporal answers a query only after the workflow has handled the cancellation.
+			if _, err := s.client.QueryWorkflow(ctx, id, "", client.QueryTypeStackTrace); err != nil {
+				return err
+			}
+			activity.RecordHeartbeat(attempt)
+			activity.RecordHeartbeat(attempt, strings.Repeat("x", 1_600_000)) // too large for history in base64
+			return attempt.Err()
+		})
+	})
+	if err := s.run(ctx, t, cancelImport); !temporal.IsCanceledError(err) {
+		t.Errorf("got %v; want a cancellation", err)
+	}
+}

@@ -1,0 +1,62 @@
+package payloads
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/converter"
+
+	"github.com/compozy/temporal-redis/internal/connection/outage"
+)
+
+type heartbeatKey struct{}
+
+// OfHeartbeat marks the context of a heartbeat. Each heartbeat replaces the previous details, so details do not add up.
+func OfHeartbeat(ctx context.Context) context.Context {
+	return context.WithValue(ctx, heartbeatKey{}, true)
+}
+
+func isHeartbeat(ctx context.Context) bool { return ctx.Value(heartbeatKey{}) != nil }
+
+// markLastHeartbeat applies OfHeartbeat to the heartbeat that the SDK sends after an attempt has failed or was canceled. No
+// interceptor sees that heartbeat.
+//
+// Unlike the attempt's result, the heartbeat has the activity's context. Unlike a signal or another call that the activity's code
+// makes with a client, the heartbeat has either no target (SDK 1.50) or a target with both a run and a type (SDK 1.53).
+func markLastHeartbeat(ctx context.Context, target converter.StorageDriverTargetInfo) context.Context {
+	if activity.IsActivity(ctx) && (target == nil || hasRunAndType(target)) {
+		return OfHeartbeat(ctx)
+	}
+	return ctx
+}
+
+// heartbeatTimes has the time until which each heartbeat in flight may use Redis. It is safe for concurrent use.
+type heartbeatTimes struct {
+	halves sync.Map // time.Time by the Done channel of the heartbeat's context
+}
+
+// firstHalf returns a context that is done when half of a heartbeat's time is over, which leaves the other half for the request
+// to Temporal. All details of one heartbeat share that half. The activity does not time out until done is called.
+//
+// The context ignores the cancellation of ctx. A canceled activity still sends heartbeats, and Redis is not at fault then.
+func (h *heartbeatTimes) firstHalf(ctx context.Context) (_ context.Context, done func()) {
+	deadline, hasDeadline := ctx.Deadline()
+	if !hasDeadline {
+		return ctx, func() {}
+	}
+	found, isKnown := h.halves.LoadOrStore(ctx.Done(), time.Now().Add(time.Until(deadline)/2))
+	if !isKnown {
+		context.AfterFunc(ctx, func() { h.halves.Delete(ctx.Done()) })
+	}
+	half, _ := found.(time.Time)
+	within, cancel := context.WithDeadline(context.WithoutCancel(ctx), half)
+	endWatch := outage.Begin(ctx) // for a heartbeat of the running code
+	resume := pauseClocksIfSlow() // for the last heartbeat
+	return within, func() {
+		resume()
+		endWatch()
+		cancel()
+	}
+}

@@ -1,0 +1,66 @@
+package payloads
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/sdk/converter"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
+	"github.com/compozy/temporal-redis/redisstate"
+)
+
+func TestSelectDriver_leaves_details_unchanged_that_Redis_has_not_stored(t *testing.T) {
+	t.Parallel()
+	for name, disturb := range map[string]func(*partialOutage){
+		"Redis rejects them":    func(d *partialOutage) { d.reject(payloadOf(10)) },
+		"other heartbeats hang": func(d *partialOutage) { d.heartbeatWrites.TryAcquire(maxConcurrent) },
+	} {
+		d := newPartialOutage(t)
+		disturb(d)
+		ctx, cancel := context.WithTimeout(OfHeartbeat(t.Context()), time.Second)
+		if driver, err := d.SelectDriver(converter.StorageDriverSelectContext{Context: ctx}, payloadOf(10)); driver != nil || err != nil {
+			t.Errorf("%s: got %T, %v; want no driver", name, driver, err)
+		}
+		cancel()
+	}
+}
+
+func TestStore_needs_neither_Redis_nor_a_permit_for_details_that_SelectDriver_has_written(t *testing.T) {
+	t.Parallel()
+	server, details := mini.Start(t), payloadOf(10)
+	d := newDriver(t, redisstate.Options{URL: "redis://" + server.Addr()})
+	ctx, cancel := context.WithCancel(OfHeartbeat(testContext(t)))
+	cancel()
+	if driver, err := d.SelectDriver(converter.StorageDriverSelectContext{Context: ctx}, details); driver == nil {
+		t.Fatalf("got no driver and %v for a canceled activity; want Redis", err)
+	}
+	server.Close()
+	call := converter.StorageDriverStoreContext{Context: ctx, Limiter: permits[*commonpb.Payload]{semaphore.NewWeighted(0)}}
+	if claims, err := d.Store(call, []*commonpb.Payload{details}); err != nil || claims[0].ClaimData[claimID] == "" {
+		t.Errorf("got %v, %v; want a claim for Redis", claims, err)
+	}
+}
+
+func TestDetails_of_one_heartbeat_share_half_of_its_time(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var times heartbeatTimes
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), slow)
+		for range 3 {
+			half, done := times.firstHalf(ctx)
+			<-half.Done()
+			done()
+		}
+		cancel()
+		synctest.Wait()
+		if _, isKept := times.halves.Load(ctx.Done()); isKept || time.Since(began) != slow/2 {
+			t.Errorf("the details took %v of %v; the heartbeat is still known: %t", time.Since(began), slow, isKept)
+		}
+	})
+}
