@@ -2,14 +2,10 @@ package payloads
 
 import (
 	"context"
-	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
-	commonpb "go.temporal.io/api/common/v1"
 	enumspb "go.temporal.io/api/enums/v1"
-	"go.temporal.io/api/proxy"
 	"go.temporal.io/api/workflowservice/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -22,14 +18,18 @@ import (
 // that cause, so Temporal retries the task, and the payloads of the retry wait for Redis.
 func (d *Driver) Intercept(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
-) error {
+) (err error) {
 	switch request := request.(type) {
+	case *workflowservice.RespondWorkflowTaskCompletedRequest:
+		err = d.checkSizeOfEvents(ctx, request)
 	case *workflowservice.RespondWorkflowTaskFailedRequest:
 		d.beforeFailure(request)
 	case *workflowservice.RespondQueryTaskCompletedRequest:
 		d.tasks.endQuery(string(request.GetTaskToken()))
 	}
-	err := invoke(ctx, method, request, reply, conn, options...)
+	if err == nil {
+		err = invoke(ctx, method, request, reply, conn, options...)
+	}
 	switch request := request.(type) {
 	case *workflowservice.PollWorkflowTaskQueueRequest:
 		task, _ := reply.(*workflowservice.PollWorkflowTaskQueueResponse)
@@ -70,13 +70,9 @@ func (d *Driver) afterCompletion(ctx context.Context, request *workflowservice.R
 		d.history.add(kept.run, min(kept.forQueries, d.bytesLikeQueryResults(request)))
 	}
 
-	limit, isTooLarge := exceededLimit(err)
-	if !isTooLarge || kept.bytes == 0 {
-		return
-	}
 	// A task that is too large even with references has to keep its cause. The SDK reports only the first failure of a task, so
-	// Temporal would retry such a task forever. kept.bytes bounds the savings, because a codec may have enlarged small payloads.
-	if withReferences := proto.Size(request) - min(kept.bytes, d.savedByReferences(ctx, request)); withReferences <= limit {
+	// Temporal would retry such a task forever.
+	if limit, isTooLarge := exceededLimit(err); isTooLarge && kept.bytes > 0 && d.sizeWithReferences(ctx, request, kept) <= limit {
 		d.tasks.update(workflow, func(s *taskState) { s.tooLarge = tooLargeTask{run: kept.run, token: token, at: time.Now()} })
 	}
 }
@@ -113,37 +109,4 @@ func (d *Driver) bytesLikeQueryResults(request *workflowservice.RespondWorkflowT
 		}
 	}
 	return bytes
-}
-
-// referenceBytes is a little more than the size of a reference to a payload in Redis.
-const referenceBytes = 600
-
-// savedByReferences returns how much smaller a request would be if Redis had stored all of its large payloads.
-func (d *Driver) savedByReferences(ctx context.Context, request proto.Message) (bytes int) {
-	count := func(_ *proxy.VisitPayloadsContext, all []*commonpb.Payload) ([]*commonpb.Payload, error) {
-		for _, payload := range all {
-			if size := proto.Size(payload); size >= d.options.MinBytes {
-				bytes += size - referenceBytes
-			}
-		}
-		return all, nil
-	}
-	_ = proxy.VisitPayloads(ctx, request, proxy.VisitPayloadsOptions{Visitor: count, SkipSearchAttributes: true}) // count never fails
-	return bytes
-}
-
-// limitInError matches both of gRPC's forms, "larger than max (5000000 vs. 4194304)" and "larger than max 4194304".
-var limitInError = regexp.MustCompile(`larger than max (?:\(\d+ vs\. )?(\d+)`)
-
-// exceededLimit returns the maximum size of a request, if err reports that a request was too large.
-func exceededLimit(err error) (bytes int, isTooLarge bool) {
-	if err == nil {
-		return 0, false
-	}
-	match := limitInError.FindStringSubmatch(err.Error())
-	if match == nil {
-		return 0, false
-	}
-	bytes, err = strconv.Atoi(match[1])
-	return bytes, err == nil
 }

@@ -99,6 +99,29 @@ func TestIntercept_has_a_task_retried_only_if_references_make_it_fit(t *testing.
 	}
 }
 
+func TestIntercept_rejects_a_task_whose_events_would_be_too_large(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		kept, size int
+		isRetried  bool
+	}{
+		"just below the limit":         {kept: 30_000, size: maxTaskBytes - 100, isRetried: true},
+		"with room for the events":     {kept: 30_000, size: maxTaskBytes - 1000},
+		"a server with a higher limit": {kept: 30_000, size: maxTaskBytes},
+		"references do not help":       {kept: 1, size: maxTaskBytes - 100},
+	} {
+		s, isSent := newSDK(), false
+		s.fits(ofCommand, test.kept)
+		_ = s.Intercept(t.Context(), "", completion(test.size), nil, nil, func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error {
+			isSent = true
+			return nil
+		})
+		if isRetried := s.reportTooLarge(); isRetried != test.isRetried || isSent == test.isRetried {
+			t.Errorf("%s: the request is sent: %t, the task is retried: %t", name, isSent, isRetried)
+		}
+	}
+}
+
 func TestIntercept_makes_only_the_task_that_was_too_large_wait(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

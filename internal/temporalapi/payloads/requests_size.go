@@ -1,0 +1,71 @@
+package payloads
+
+import (
+	"context"
+	"regexp"
+	"strconv"
+
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/proxy"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+)
+
+const (
+	// maxTaskBytes is Temporal's default limit both for a request and for the events that result from it.
+	maxTaskBytes = 4 << 20
+	// eventOverheadBytes is a generous estimate of how much larger an event is than its command.
+	eventOverheadBytes = 256
+)
+
+// checkSizeOfEvents returns gRPC's error for a request that is too large, if the driver's payloads bring a request just below the
+// limit. Temporal would accept that request, and then terminate the workflow because the resulting events exceed the limit.
+func (d *Driver) checkSizeOfEvents(ctx context.Context, request *workflowservice.RespondWorkflowTaskCompletedRequest) error {
+	kept := d.tasks.stateOf(workflowOf(request)).kept
+	if kept.bytes == 0 {
+		return nil
+	}
+	size, limit := proto.Size(request), maxTaskBytes-eventOverheadBytes*len(request.GetCommands())
+	if size <= limit || size > maxTaskBytes || d.sizeWithReferences(ctx, request, kept) > limit {
+		return nil
+	}
+	return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", size, limit)
+}
+
+// referenceBytes is a little more than the size of a reference to a payload in Redis.
+const referenceBytes = 600
+
+// sizeWithReferences returns how large a request would be if Redis had stored all of its large payloads.
+func (d *Driver) sizeWithReferences(ctx context.Context, request proto.Message, kept keptPayloads) int {
+	saved := 0
+	count := func(_ *proxy.VisitPayloadsContext, all []*commonpb.Payload) ([]*commonpb.Payload, error) {
+		for _, payload := range all {
+			if size := proto.Size(payload); size >= d.options.MinBytes {
+				saved += size - referenceBytes
+			}
+		}
+		return all, nil
+	}
+	_ = proxy.VisitPayloads(ctx, request, proxy.VisitPayloadsOptions{Visitor: count, SkipSearchAttributes: true}) // count never fails
+
+	// A codec on the connection may have enlarged small payloads, which the driver never gets.
+	return proto.Size(request) - min(saved, kept.bytes)
+}
+
+// limitInError matches both of gRPC's forms, "larger than max (5000000 vs. 4194304)" and "larger than max 4194304".
+var limitInError = regexp.MustCompile(`larger than max (?:\(\d+ vs\. )?(\d+)`)
+
+// exceededLimit returns the maximum size of a request, if err reports that a request was too large.
+func exceededLimit(err error) (bytes int, isTooLarge bool) {
+	if err == nil {
+		return 0, false
+	}
+	match := limitInError.FindStringSubmatch(err.Error())
+	if match == nil {
+		return 0, false
+	}
+	bytes, err = strconv.Atoi(match[1])
+	return bytes, err == nil
+}
