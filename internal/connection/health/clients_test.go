@@ -171,3 +171,24 @@ func TestMonitor_does_not_wait_for_its_spare_client_after_a_hang(t *testing.T) {
 		}
 	})
 }
+
+func TestClients_take_over_only_an_idle_spare_that_has_reached_more_masters(t *testing.T) {
+	t.Parallel()
+	oneMasterHangs := result{usable: true, err: timesOut.err}
+	for ofSpare, isBetter := range map[result]bool{succeeds: true, oneMasterHangs: false} {
+		c := newClients(patientClient(t, silentServer(t)), testOptions(t))
+		c.spare = newConnector(patientClient(t, silentServer(t)), c.key)
+		c.choose(t.Context())
+		c.spare.last.Store(&ofSpare) // during the probe, so Redis may just have recovered
+		c.prepareNext(oneMasterHangs, rediserr.ReasonTimeout)
+		if c.ownWasSpare || c.spare.isBusy.Load() == isBetter {
+			t.Fatalf("%+v: want a spare that tries again only if it has not done better", ofSpare)
+		}
+		c.choose(t.Context())
+		c.prepareNext(oneMasterHangs, rediserr.ReasonTimeout)
+		if c.ownWasSpare != isBetter {
+			t.Errorf("%+v: the probes use the spare: %t; want %t", ofSpare, c.ownWasSpare, isBetter)
+		}
+		_ = c.close()
+	}
+}

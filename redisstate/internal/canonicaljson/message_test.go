@@ -112,6 +112,15 @@ func TestMessages_keep_the_defaults_of_their_reader(t *testing.T) {
 	}
 }
 
+func TestMessages_are_not_read_again_for_a_word(t *testing.T) {
+	t.Parallel()
+	var m openapi.Swagger
+	restoreNulls([]byte(`{"host":"nullable"}`), &m)
+	if m.GetHost() != "" {
+		t.Error("a text without a null was read")
+	}
+}
+
 func TestHasNull_ignores_strings(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]bool{
