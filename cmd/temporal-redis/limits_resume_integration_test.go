@@ -18,10 +18,14 @@ import (
 
 func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 	t.Parallel()
-	const enoughForAPause = 3
-	var hasRecovered atomic.Bool // a success among the rejections would prevent the pause
+	const calls = 4
+	var hasRecovered atomic.Bool
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if !hasRecovered.Load() {
+			// A used-up limit pauses the account with one rejection. A series of rejections would not be reliable, because
+			// the account can lose count of the series when Redis replies slowly.
+			w.Header().Set("X-Ratelimit-Limit-Requests", "600")
+			w.Header().Set("X-Ratelimit-Remaining-Requests", "0")
 			w.Header().Set("Retry-After", "240")
 			w.Header().Set("X-Ratelimit-Limit-Tokens", "90000")
 			w.Header().Set("X-Ratelimit-Remaining-Tokens", "90000")
@@ -36,7 +40,7 @@ func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 		return err
 	}
 	f.startWorker()
-	workflowID := f.start(batch{Size: enoughForAPause + 1})
+	workflowID := f.start(batch{Size: calls})
 	f.until("the account is paused", func() bool {
 		_, advice := f.as("oncall", "limits resume mock")
 		return strings.Contains(advice, "add --clear")
@@ -46,10 +50,11 @@ func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 	f.until("the account is listed with its pause and its waiters", func() bool {
 		lines := f.limitLines("")
 		account = lines[len(lines)-1]
-		return account.Kind == "account" && account.Waiting == enoughForAPause+1 && account.PausedUntil != nil
+		return account.Kind == "account" && account.Waiting == calls && account.PausedUntil != nil
 	})
-	if want := []bucketLine{{Name: "tokens", Left: 90_000, Size: 90_000, PerMinute: 90_000}}; !slices.Equal(account.Buckets, want) {
-		t.Errorf("got %+v; want %+v", account.Buckets, want)
+	tokens := bucketLine{Name: "tokens", Left: 90_000, Size: 90_000, PerMinute: 90_000}
+	if len(account.Buckets) != 2 || !slices.Contains(account.Buckets, tokens) {
+		t.Errorf("got %+v; want the requests and %+v", account.Buckets, tokens)
 	}
 	table, _ := f.as("viewer", "limits")
 	t.Log("\n" + table)
