@@ -239,20 +239,24 @@ func countedSetup(t *testing.T, plugins ...client.Plugin) (*setup, *sdkCounts) {
 // plugins, so it does not take a fault of a plugin for a stall.
 type stallDetector struct {
 	mu        sync.Mutex
-	attempts  map[string][]int32 // that have arrived, by workflow id
-	workflows map[string]string  // ids, by task token
-	wasLate   map[string]bool    // by workflow id: a task or a heartbeat took too long
+	attempts  map[string][]int32   // that have arrived, by workflow id
+	workflows map[string]string    // ids, by task token
+	deadlines map[string]time.Time // the ends of the start-to-close timeouts, by task token
+	wasLate   map[string]bool      // by workflow id: a task, a heartbeat or a result took too long
 }
 
 func newStallDetector() *stallDetector {
-	return &stallDetector{attempts: make(map[string][]int32), workflows: make(map[string]string), wasLate: make(map[string]bool)}
+	return &stallDetector{
+		attempts: make(map[string][]int32), workflows: make(map[string]string),
+		deadlines: make(map[string]time.Time), wasLate: make(map[string]bool),
+	}
 }
 
 // plugin returns a plugin for a client. It has to be the last one.
 func (d *stallDetector) plugin() client.Plugin {
 	return &dialing{option: grpc.WithChainUnaryInterceptor(
 		func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			hadTime := ctx.Err() == nil
+			sent, hadTime := time.Now(), ctx.Err() == nil
 			err := invoke(ctx, method, in, out, conn, opts...)
 			d.mu.Lock()
 			defer d.mu.Unlock()
@@ -266,8 +270,19 @@ func (d *stallDetector) plugin() client.Plugin {
 			if isHeartbeat && hadTime && serviceerror.ToStatus(err).Code() == codes.DeadlineExceeded { // the SDK then cancels the attempt
 				d.wasLate[d.workflows[string(heartbeat.GetTaskToken())]] = true
 			}
+			if result, isResult := in.(*workflowservice.RespondActivityTaskCompletedRequest); isResult && err != nil {
+				d.noteLostResult(string(result.GetTaskToken()), sent)
+			}
 			return err
 		})}
+}
+
+// noteLostResult notes a result that the server has not accepted. That is a stall only if the result was sent in time, and
+// the attempt timed out while the request was in flight.
+func (d *stallDetector) noteLostResult(token string, sent time.Time) {
+	if deadline := d.deadlines[token]; sent.Before(deadline) && time.Now().After(deadline) {
+		d.wasLate[d.workflows[token]] = true
+	}
 }
 
 // noteTasks notes tasks that arrive. A task is late if half of one of its timeouts is over.
@@ -276,6 +291,7 @@ func (d *stallDetector) noteTasks(tasks ...*workflowservice.PollActivityTaskQueu
 		id := task.GetWorkflowExecution().GetWorkflowId()
 		d.attempts[id] = append(d.attempts[id], task.GetAttempt())
 		d.workflows[string(task.GetTaskToken())] = id
+		d.deadlines[string(task.GetTaskToken())] = task.GetStartedTime().AsTime().Add(task.GetStartToCloseTimeout().AsDuration())
 		for _, timeout := range []time.Duration{task.GetStartToCloseTimeout().AsDuration(), task.GetHeartbeatTimeout().AsDuration()} {
 			if timeout > 0 && time.Since(task.GetStartedTime().AsTime()) > timeout/2 {
 				d.wasLate[id] = true
@@ -284,7 +300,7 @@ func (d *stallDetector) noteTasks(tasks ...*workflowservice.PollActivityTaskQueu
 	}
 }
 
-// hasStalled reports whether a closed run had a late task or heartbeat, or an attempt that never arrived at the worker.
+// hasStalled reports whether a closed run had a late task, heartbeat or result, or an attempt that never arrived at the worker.
 func (d *stallDetector) hasStalled(workflowID string, h *history.History) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -386,7 +402,7 @@ func wantEnoughCompared(t *testing.T, compared, all int) {
 }
 
 // Random activities run on a worker without the plugin and on one with it, with a config and some with a
-// lock. A pair is not compared if a stalled server has lost or delayed one of its tasks or heartbeats.
+// lock. A pair is not compared if a stalled server has lost or delayed one of its tasks, heartbeats or results.
 //
 // Promise: While Redis answers, an activity behaves as on a worker without the plugin
 func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {

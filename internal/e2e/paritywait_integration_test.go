@@ -159,6 +159,7 @@ type retryParity struct {
 	needs      func(*retried)        // what they wait for. With a lock, the test holds it; otherwise Redis is unavailable.
 	queueLimit int                   // 0: none
 	runsBefore int                   // of the code, before the wait
+	timeout    time.Duration         // start-to-close; 0: a tight one
 	requeues   int32                 // at least, during the wait
 	policy     *temporal.RetryPolicy // nil: random ones
 	// noise bounds the differences between backoffs. The server's timers are late by up to a second.
@@ -206,6 +207,7 @@ func (p retryParity) test(t *testing.T) {
 	for _, ends := range p.activities {
 		pair := &retriedPair{retried: randomRetried(r, ends)}
 		pair.Options.RetryPolicy = cmp.Or(p.policy, pair.Options.RetryPolicy)
+		pair.Options.StartToCloseTimeout = cmp.Or(p.timeout, pair.Options.StartToCloseTimeout)
 		pair.want = plain.start(ctx, t, runRetried, pair.retried)
 		p.needs(&pair.retried)
 		pairs = append(pairs, pair)
@@ -293,9 +295,10 @@ func TestUndocumented_RetriesAfterAWaitAreAsWithoutThePlugin(t *testing.T) {
 		policy:     &temporal.RetryPolicy{BackoffCoefficient: 60, MaximumInterval: time.Minute},
 		needs:      needsNothing, queueLimit: 20, requeues: 1, noise: noise,
 	}.test)
+	// No attempt of this row may time out. With a tight timeout, a slow server would reject the result, and run the code again.
 	t.Run("failures in an interceptor after an outage", retryParity{
 		activities: [][]runEnd{{byFailure, byEarlyFailure}, {byFailure, byEarlyFailure}},
-		needs:      needsOnlyRedis, requeues: 1, noise: noise,
+		needs:      needsOnlyRedis, requeues: 1, timeout: 30 * time.Second, noise: noise,
 	}.test)
 	t.Run("a heartbeat timeout after a short outage", retryParity{
 		activities: [][]runEnd{{byHeartbeatTimeout}, {byHeartbeatTimeout}},
