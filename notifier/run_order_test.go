@@ -174,6 +174,28 @@ func TestObservers_show_a_run_that_Temporal_has_deleted_as_unknown(t *testing.T)
 	f.waitFor(overview, map[string]string{"deleted": "RUNNING charge", "own": "RUNNING ", "known": "CANCELED "})
 }
 
+func TestSubscription_does_not_show_a_run_with_recent_progress_as_unknown(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	old, recent := inRun(1, status("w", "", 0, StatusRunning)), inRun(1, progress("w", "a"))
+	old.Time = time.Now().Add(-time.Hour)
+	recent.Time = time.Now().Add(time.Hour) // It stays recent however long the test takes.
+	mustPublish(t, f.publisher, old, recent)
+	mustFlush(t, f.publisher)
+	source := new(fakeSource) // It does not know the run.
+	hub := openHub(t, clientOf(t, f.redis), SubscriberOptions{StatusEvery: 10 * time.Millisecond})
+	s := mustSubscribe(t, hub, "w", WithStatusSource(source))
+	source.awaitPolls(t)
+	source.awaitPolls(t)
+
+	source.set(inRun(1, final("w", "", StatusCanceled)))
+	for ev := nextOf(t, s); !ev.EndsWorkflow(); ev = nextOf(t, s) {
+		if ev.Reason == reason.NotFound {
+			t.Errorf("got %+v; want the run not to be reported as unknown", ev)
+		}
+	}
+}
+
 // sourceOfOne is a StatusSource that knows one workflow id.
 type sourceOfOne struct{ state Event }
 

@@ -8,6 +8,7 @@ import (
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -34,6 +35,21 @@ func TestConfigureClient_adds_its_interceptor_once(t *testing.T) {
 	}
 	if len(o.Interceptors) != 3 || o.Interceptors[1] != theirs || len(given) != 1 {
 		t.Errorf("got the interceptors %v; want the program's between two of the plugin", o.Interceptors)
+	}
+}
+
+// The SDK passes each propagator the context of the one before. Only a context that descends from the plugin's has the
+// deadline that a wait extends.
+func TestConfigureClient_adds_its_propagator_once_and_first(t *testing.T) {
+	t.Parallel()
+	plugin := newPlugin(t, testOptions())
+	theirs := new(struct{ workflow.ContextPropagator })
+	o := client.Options{ContextPropagators: []workflow.ContextPropagator{theirs}}
+	for range 2 {
+		mustConfigureClient(t, plugin, &o)
+	}
+	if len(o.ContextPropagators) != 2 || o.ContextPropagators[1] != theirs {
+		t.Errorf("got the propagators %#v; want the plugin's, and then the program's", o.ContextPropagators)
 	}
 }
 

@@ -146,6 +146,16 @@ func TestTable_fits_into_its_terminal(t *testing.T) {
 	}
 }
 
+func TestTable_that_does_not_fit_prefers_new_statuses(t *testing.T) {
+	t.Parallel()
+	const lines = 4 // There is room for the titles, the workflow, one task and the footer.
+	s := onTerminal(70, lines+1, Options{}, at(0, "first", running), at(1, "second", running), at(2, "third", running), at(3, "second", failed))
+	got := strings.Join(s.fitted(70, lines, epoch.Add(time.Minute)), "\n")
+	if !strings.Contains(got, "\nsecond") || strings.Contains(got, "\nfirst") || strings.Contains(got, "\nthird") {
+		t.Errorf("got\n%s\nwant only the second task, whose status is the newest", got)
+	}
+}
+
 // batch returns the events of 300 tasks behind a limit, after 17 minutes.
 func batch() (events []notifier.Event) {
 	events = append(events, at(0, "", running))

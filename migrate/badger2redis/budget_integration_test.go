@@ -46,6 +46,13 @@ func (r testRedis) usedMemory() int64 {
 	return memory.ParseUsage(r.client.Info(r.t.Context(), "memory").Val(), 0).Used
 }
 
+// fillTo writes the keys of another program until Redis uses this much memory.
+func (r testRedis) fillTo(usedBytes int64) {
+	for i := 0; r.usedMemory() < usedBytes; i++ {
+		must(r.t, r.client.SetRange(r.t.Context(), fmt.Sprint("other", i), 500_000, "x").Err())
+	}
+}
+
 func TestMigrate_rejects_a_copy_that_does_not_fit_and_its_remedies_work(t *testing.T) {
 	t.Parallel()
 	dir := writeLarge(t)
@@ -103,6 +110,13 @@ func TestDryRun_estimates_the_memory_of_what_a_copy_would_write(t *testing.T) {
 	redis.migrate("--verify", dir).wantCode(exitOK) // although the store would not fit twice
 }
 
+func TestMigrate_uses_the_room_of_a_Redis_that_is_more_than_half_full(t *testing.T) {
+	t.Parallel()
+	redis, _ := startServer(t, redistest.WithConfig("maxmemory", "40mb"))
+	redis.fillTo(25 << 20)
+	redis.migrate("--verify", writeMany(t, 1000)).wantCode(exitOK)
+}
+
 func TestMigrate_stops_if_others_take_its_room(t *testing.T) {
 	t.Parallel()
 	redis, _ := startServer(t, redistest.WithConfig("maxmemory", "40mb"))
@@ -113,9 +127,7 @@ func TestMigrate_stops_if_others_take_its_room(t *testing.T) {
 	defer func() { must(t, errors.Join(from.close(), to.close())) }()
 	room, err := newBudget(t.Context(), to)
 	must(t, err)
-	for i := 0; redis.usedMemory() < 35<<20; i++ {
-		must(t, redis.client.SetRange(t.Context(), fmt.Sprint("other", i), 500_000, "x").Err())
-	}
+	redis.fillTo(35 << 20)
 
 	m := migration{from: from, to: to, budget: room, report: newReport(io.Discard, unknownTotal)}
 	if err := m.run(t.Context()); !errors.Is(err, errNoRoom) || m.report.Configs.Copied > 0 {
