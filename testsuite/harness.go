@@ -14,6 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -89,7 +90,7 @@ func withTestDefaults(t testing.TB, o worker.Options) worker.Options {
 	if o.Environment == nil {
 		o.Environment = func(string) (string, bool) { return "", false }
 	}
-	if o.Registerer == nil {
+	if telemetry.FirstRegistry(o.Registerer) == nil {
 		o.Registerer = prometheus.NewRegistry()
 	}
 	if o.Logger == nil {

@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
@@ -145,5 +148,16 @@ func TestActivity_whose_final_error_has_a_delay_runs_once(t *testing.T) {
 	env.ExecuteWorkflow(runCritical)
 	if err := env.GetWorkflowError(); err == nil || started != 1 {
 		t.Errorf("got %v after %d starts; want the error after 1", err, started)
+	}
+}
+
+func TestNil_registry_is_replaced_by_a_new_one(t *testing.T) {
+	t.Parallel()
+	var o testsuite.Options
+	o.Plugin.Registerer = (*prometheus.Registry)(nil)
+	response := httptest.NewRecorder()
+	testsuite.NewWorkflowEnvironment(t, o).Plugin().Handler().ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	if got := response.Body.String(); !strings.Contains(got, "redis_cache_hits") || strings.Contains(got, "go_goroutines") {
+		t.Errorf("got %.200q; want only the plugin's metrics", got)
 	}
 }

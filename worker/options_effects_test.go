@@ -339,6 +339,21 @@ func TestGatherer_is_what_the_handler_serves(t *testing.T) {
 	}
 }
 
+func TestNil_registry_counts_as_unset(t *testing.T) {
+	t.Parallel()
+	var none *prometheus.Registry
+	for name, registry := range map[string]*prometheus.Registry{"without-registerer": none, "with-registerer": prometheus.NewRegistry()} {
+		o := testOptions()
+		o.Registerer, o.Gatherer, o.Redis.Registerer = registry, none, none
+		o.Redis.Name = name
+		plugin := newPlugin(t, o)
+		startWorker(t, plugin)
+		testinfra.Eventually(t, "the metrics of the connection "+name, func() bool {
+			return strings.Contains(wantStatus(t, plugin, "/metrics", http.StatusOK), name)
+		})
+	}
+}
+
 func TestName_labels_the_health_of_the_connection(t *testing.T) {
 	t.Parallel()
 	o := testOptions()

@@ -33,7 +33,7 @@ type Telemetry struct {
 // New sets the defaults and registers the metrics. It fails only if the registry has other
 // collectors with the same names.
 func New(c Config) (*Telemetry, error) {
-	metrics, err := newMetrics(cmp.Or(c.Registerer, prometheus.DefaultRegisterer))
+	metrics, err := newMetrics(FirstRegistry(c.Registerer, prometheus.DefaultRegisterer))
 	if err != nil {
 		return nil, fmt.Errorf("telemetry: register metrics: %w; use a registry of its own for the plugin", err)
 	}
@@ -42,6 +42,17 @@ func New(c Config) (*Telemetry, error) {
 		Tracer:  tracer{cmp.Or(c.TracerProvider, otel.GetTracerProvider()).Tracer(Scope)},
 		Metrics: metrics,
 	}, nil
+}
+
+// FirstRegistry returns the first Registerer or Gatherer that is set. Unlike cmp.Or, it also skips a nil
+// *prometheus.Registry, which a program may pass while its monitoring is off.
+func FirstRegistry[T any](registries ...T) (first T) {
+	for _, registry := range registries {
+		if given := any(registry); given != nil && given != (*prometheus.Registry)(nil) {
+			return registry
+		}
+	}
+	return first
 }
 
 // Discard returns a Telemetry whose logs, spans and metrics go nowhere.

@@ -101,3 +101,11 @@ func TestNew_has_a_default_for_everything(t *testing.T) {
 	_, span := tel.Tracer.Start(t.Context(), "x")
 	span.End()
 }
+
+func TestNil_registry_means_the_default_registry(t *testing.T) {
+	t.Parallel()
+	newTelemetry(t, (*prometheus.Registry)(nil))
+	if n, err := testutil.GatherAndCount(prometheus.DefaultGatherer, "redis_cache_hits"); n == 0 || err != nil {
+		t.Errorf("got %d series, %v; want the metrics in the default registry", n, err)
+	}
+}
