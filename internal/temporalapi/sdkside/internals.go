@@ -60,6 +60,27 @@ func Unwrap(f workflow.Future) Future {
 	}
 }
 
+// NewFutureLike is like workflow.NewFuture, but the new future decodes its value with the data converter of an
+// activity's future. A plain future would use the workflow's converter, which has another serialization context.
+//
+// A Selector accepts no wrapper, so the function copies the SDK's future and replaces its first field, which stores the
+// result. If there is no such field, it returns a plain future. Only test environments need this function.
+//
+//workflowcheck:ignore
+func NewFutureLike(ctx workflow.Context, ofActivity workflow.Future) (workflow.Future, workflow.Settable) {
+	plain, settable := workflow.NewFuture(ctx)
+	original := reflect.Indirect(reflect.ValueOf(ofActivity))
+	if original.Kind() != reflect.Struct || original.NumField() == 0 || original.Field(0).Type() != reflect.TypeOf(plain) {
+		return plain, settable
+	}
+	clone := reflect.New(original.Type())
+	clone.Elem().Set(original)
+	result := clone.Elem().Field(0)
+	reflect.NewAt(result.Type(), result.Addr().UnsafePointer()).Elem().Set(reflect.ValueOf(plain)) // the field is unexported
+	future, _ := reflect.TypeAssert[workflow.Future](clone)
+	return future, settable
+}
+
 // CancelSource returns the ancestor whose cancellation ctx only passes on, or ctx. Its Err does not walk through the
 // values in between, and so is several times faster.
 //
