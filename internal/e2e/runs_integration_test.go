@@ -10,6 +10,7 @@ import (
 	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
+	enumspb "go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -98,4 +99,59 @@ func (s *setup) untilEndIsLogged(ctx context.Context, t *testing.T, run client.W
 		states, _ := hub.States(ctx, run.GetID())
 		return slices.ContainsFunc(states, func(ev notifier.Event) bool { return ev.RunID == run.GetRunID() && ev.EndsWorkflow() })
 	})
+}
+
+// untilUpdated completes after its first update.
+func untilUpdated(ctx workflow.Context) error {
+	updated := false
+	err := workflow.SetUpdateHandler(ctx, "finish", func(workflow.Context) error {
+		updated = true
+		return nil
+	})
+	return errors.Join(err, workflow.Await(ctx, func() bool { return updated }))
+}
+
+// The worker has no plugin, so Redis has no events of the runs, as if they had expired.
+func TestDuplicateStartPublishesPendingOnlyForAnOpenRun(t *testing.T) {
+	t.Parallel()
+	ctx, plain, s := testContext(t), newPlainSetup(t), newSetup(t, redistest.Shared(t).URL())
+	plain.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(untilUpdated) })
+	hub, err := s.plugin.Subscriber(ctx)
+	must(t, err)
+	wantStatuses := func(what, id string, want int) {
+		t.Helper()
+		must(t, s.plugin.Flush(ctx))
+		if got, err := hub.States(ctx, id); len(got) != want || err != nil {
+			t.Errorf("%s: got %+v, %v; want %d statuses", what, got, err, want)
+		}
+	}
+	finish := func(c client.Client, id string) {
+		t.Helper()
+		start := client.StartWorkflowOptions{ID: id, TaskQueue: plain.queue, WorkflowIDConflictPolicy: enumspb.WORKFLOW_ID_CONFLICT_POLICY_USE_EXISTING}
+		must(t, onlyError(c.UpdateWithStartWorkflow(ctx, client.UpdateWithStartWorkflowOptions{
+			StartWorkflowOperation: c.NewWithStartWorkflowOperation(start, untilUpdated),
+			UpdateOptions:          client.UpdateWorkflowOptions{UpdateID: "once", UpdateName: "finish", WaitForStage: client.WorkflowUpdateStageCompleted},
+		})))
+		must(t, c.GetWorkflow(ctx, id, "").Get(ctx, nil))
+	}
+
+	closed := newID()
+	finish(plain.client, closed)
+	for _, policy := range []enumspb.WorkflowIdReusePolicy{
+		enumspb.WORKFLOW_ID_REUSE_POLICY_REJECT_DUPLICATE, enumspb.WORKFLOW_ID_REUSE_POLICY_ALLOW_DUPLICATE_FAILED_ONLY,
+	} {
+		s.startWith(ctx, t, client.StartWorkflowOptions{ID: closed, WorkflowIDReusePolicy: policy}, untilUpdated)
+		wantStatuses(policy.String(), closed, 0)
+	}
+	finish(s.client, closed)
+	wantStatuses("a repeated update", closed, 0)
+
+	open := client.StartWorkflowOptions{ID: newID(), WorkflowIDReusePolicy: enumspb.WORKFLOW_ID_REUSE_POLICY_REJECT_DUPLICATE}
+	plain.startWith(ctx, t, open, untilUpdated)
+	s.startWith(ctx, t, open, untilUpdated)
+	wantStatuses("a duplicate of an open run", open.ID, 1)
+
+	fresh := newID()
+	finish(s.client, fresh)
+	wantStatuses("an update that starts a run", fresh, 1)
 }
