@@ -42,7 +42,7 @@ func parseTasks(text []byte) ([]Task, error) {
 	if err := decoder.Decode(&file); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
+	if hasMoreContent(decoder) {
 		return nil, errors.New(`"---" starts a second document; put each workflow into its own file`)
 	}
 	if err := decodeFields(&file, map[string]any{"defaults": &defaults, "tasks": &nodes}); err != nil {
@@ -65,6 +65,16 @@ func parseTasks(text []byte) ([]Task, error) {
 		earlier[task.ID] = true
 	}
 	return tasks, nil
+}
+
+// hasMoreContent reports whether a further document has content. A trailing "---" starts an empty document.
+func hasMoreContent(decoder *yaml.Decoder) bool {
+	for {
+		var content any
+		if err := decoder.Decode(&content); err != nil || content != nil {
+			return !errors.Is(err, io.EOF)
+		}
+	}
 }
 
 // decode applies the defaults, and then the task's own fields.
@@ -129,7 +139,12 @@ func decodeFields(node *yaml.Node, targets map[string]any) error {
 		if targets[name] == nil {
 			return fmt.Errorf("line %d: field %s not found; use %s", line, name, known)
 		}
-		if value.ShortTag() != "!!null" && value.Decode(targets[name]) != nil {
+		if value.ShortTag() == "!!null" {
+			continue
+		}
+		if err := value.Decode(targets[name]); errors.Is(err, errNoValue) {
+			return err
+		} else if err != nil {
 			return fmt.Errorf("line %d: %s must be %s", line, name, expected[name])
 		}
 	}
@@ -139,13 +154,20 @@ func decodeFields(node *yaml.Node, targets map[string]any) error {
 // values are booleans, or else text as it is written, so that 007 and 1.10 keep their zeros.
 type values map[string]any
 
+// errNoValue rejects a name without a value. YAML reads {sum: 1,200} as a sum of 1, and the name "200".
+var errNoValue = errors.New(`has no value; put text with a comma in quotes, like {sum: "1,200"}, and write "" for empty text`)
+
 // UnmarshalYAML adds to the values that the defaults have set.
 func (v values) UnmarshalYAML(node *yaml.Node) error {
 	var typed map[string]any
 	var texts map[string]string
-	err := cmp.Or(node.Decode(&typed), node.Decode(&texts))
-	for name, text := range texts {
-		v[name] = text
+	var written map[string]yaml.Node
+	err := cmp.Or(node.Decode(&typed), node.Decode(&texts), node.Decode(&written))
+	for _, name := range slices.Sorted(maps.Keys(texts)) {
+		if typed[name] == nil && written[name].Value == "" {
+			return fmt.Errorf("line %d: the name %q %w", written[name].Line, name, errNoValue)
+		}
+		v[name] = texts[name]
 		if boolean, ok := typed[name].(bool); ok {
 			v[name] = boolean
 		}

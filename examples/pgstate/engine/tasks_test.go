@@ -47,6 +47,7 @@ func TestParseTasks_normalizes_each_spelling_of_a_file_alike(t *testing.T) {
 		"byte order mark": "\uFEFF" + plainFile,
 		"comments":        commented,
 		"all three":       "\uFEFF" + strings.ReplaceAll(commented, "\n", "\r\n"),
+		"trailing ---":    plainFile + "---\n# the end\n---",
 		"one need":        strings.ReplaceAll(plainFile, "[a]", "a"),
 		"one alias":       strings.ReplaceAll(fileWithAnchors, "[*id]", "*id"),
 		"anchors":         fileWithAnchors,
@@ -59,7 +60,7 @@ func TestParseTasks_normalizes_each_spelling_of_a_file_alike(t *testing.T) {
 
 func TestParseTasks_keeps_booleans_apart_from_text(t *testing.T) {
 	t.Parallel()
-	for value, want := range map[string]string{"false": "no", "False": "no", "": "no", "true": "true", `"False"`: "False", "1.10": "1.10"} {
+	for value, want := range map[string]string{"false": "no", "False": "no", `""`: "no", "null": "no", `"1,200"`: "1,200", "true": "true", `"False"`: "False", "1.10": "1.10"} {
 		tasks, err := parseTasks([]byte("defaults:\n  with:\ntasks: [{id: a, prompt: '{{if .x}}{{.x}}{{else}}no{{end}}', with: {x: " + value + "}}]"))
 		if err != nil || tasks[0].Prompt != want {
 			t.Errorf("%s: got %+v, %v; want %q", value, tasks, err, want)
@@ -93,6 +94,11 @@ func TestParseTasks_names_the_line_and_the_cause_of_a_mistake(t *testing.T) {
 		{text: first + `  prompt: "\0"`, want: "line 2: remove the NUL"},
 		{text: first + "- id: a", want: "line 3: an earlier task"},
 		{text: first + "-", want: "line 3: give the task an id"},
+		{text: first + "  with: {sum: 1,200}", want: `line 3: the name "200" has no value; put text with a comma in quotes`},
+		{text: first + "  with: {<<: {city: Oslo, Norway}}", want: `line 3: the name "Norway" has no value`},
+		{text: first + "defaults:\n  with:\n    color: #fff", want: `line 5: the name "color" has no value`},
+		{text: first + "---\n---\n" + first, want: "second document"},
+		{text: first + "---\n[", want: "second document"},
 		{text: first + "---\n" + first, want: "second document"},
 	} {
 		if _, err := parseTasks([]byte(test.text)); err == nil || !strings.Contains(err.Error(), test.want) {
