@@ -78,7 +78,17 @@ func ReadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(cert, key)
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil && hasPassphrase(string(key)) {
+		return pair, errors.New("the key is encrypted with a passphrase, which is not supported; " +
+			"use a decrypted copy: openssl pkey -in encrypted.key -out decrypted.key")
+	}
+	return pair, err
+}
+
+// hasPassphrase reports whether a PEM file has an encrypted key, in PKCS #8 or in OpenSSL's older format.
+func hasPassphrase(pem string) bool {
+	return strings.Contains(pem, "BEGIN ENCRYPTED PRIVATE KEY") || strings.Contains(pem, "Proc-Type: 4,ENCRYPTED")
 }
 
 // maxPasswordFile is several times the size of the access tokens of cloud providers, in bytes.

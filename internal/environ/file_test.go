@@ -70,3 +70,18 @@ func TestReadPEM_loses_no_block_of_a_bundle(t *testing.T) {
 		}
 	}
 }
+
+func TestReadKeyPair_names_a_passphrase_as_the_cause(t *testing.T) {
+	t.Parallel()
+	cert := fileWith(t, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE"})))
+	for key, isEncrypted := range map[*pem.Block]bool{
+		{Type: "ENCRYPTED PRIVATE KEY"}: true,
+		{Type: "RSA PRIVATE KEY", Headers: map[string]string{"Proc-Type": "4,ENCRYPTED"}}: true,
+		{Type: "PRIVATE KEY"}: false,
+	} {
+		_, err := environ.ReadKeyPair(cert, fileWith(t, string(pem.EncodeToMemory(key))))
+		if err == nil || strings.Contains(err.Error(), "passphrase") != isEncrypted {
+			t.Errorf("%s: got %v; want an error that names a passphrase only for an encrypted key", key.Type, err)
+		}
+	}
+}
