@@ -2,6 +2,7 @@ package compozy_test
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -49,16 +50,31 @@ func engineOptions(url string, registry *prometheus.Registry) temporalredis.Opti
 	return options
 }
 
+type pluginKey struct{}
+
+// WithPlugin and PluginFrom pass the plugin from step 3 to the functions of steps 4 to 6.
+func WithPlugin(ctx context.Context, plugin *temporalredis.Plugin) context.Context {
+	return context.WithValue(ctx, pluginKey{}, plugin)
+}
+
+func PluginFrom(ctx context.Context) (*temporalredis.Plugin, bool) {
+	plugin, ok := ctx.Value(pluginKey{}).(*temporalredis.Plugin)
+	return plugin, ok
+}
+
 // taskExecID has step 7: all attempts of an activity get the same id.
 func taskExecID(ctx context.Context) string {
+	if !activity.IsActivity(ctx) { // GetInfo would panic, as in the engine's unit tests
+		return rand.Text() // Compozy keeps its random KSUID here
+	}
 	info := activity.GetInfo(ctx)
 	sum := sha256.Sum256([]byte(info.WorkflowExecution.RunID + "/" + info.ActivityID))
 	return hex.EncodeToString(sum[:20]) // Compozy needs a KSUID: pass these 20 bytes to ksuid.FromBytes
 }
 
 // runTask has step 8: status events have the task's name instead of the activity's type.
-func runTask(ctx workflow.Context, config Task) error {
-	ctx = temporalredis.WithTask(ctx, config.ID)
+func runTask(ctx workflow.Context, taskConfig Task) error {
+	ctx = temporalredis.WithTask(ctx, taskConfig.ID)
 	return workflow.ExecuteActivity(ctx, "ExecuteBasicTask").Get(ctx, nil)
 }
 
@@ -79,7 +95,8 @@ func Example() {
 	// Step 5: the adapters.
 	store, err := plugin.Store(ctx)
 	check(err)
-	configs := compozy.NewConfigStore(store, compozy.Options[Task]{})
+	const configStoreTTL = 168 * time.Hour // from WORKER_CONFIG_STORE_TTL
+	configs := compozy.NewConfigStore(store, compozy.Options[Task]{TTL: configStoreTTL})
 
 	manager, err := plugin.Locks(ctx)
 	check(err)
