@@ -32,3 +32,22 @@ jobs:
       - run: make lint
         if: matrix.target == 'test' # the tests reuse what the linters have compiled
       - run: make ${{ matrix.target }}
+
+  containerized-redis:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    env:
+      REDIS_URL: redis://worker:SECRET@127.0.0.1:6379 # the user of deploy/redis/users.acl
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache-dependency-path: "**/go.sum"
+      - run: docker compose -f deploy/compose.yaml up --wait redis
+      - run: go run ./cmd/temporal-redis doctor
+      - run: make contract URL="$REDIS_URL"
+      - run: docker compose -f deploy/compose.yaml logs redis
+        if: failure()

@@ -70,7 +70,7 @@ func ConfigStore(t *testing.T, open func(tb testing.TB) ConfigStoreBackend) *Tal
 // servers may have other data.
 func ConfigStoreOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) ConfigStoreBackend {
 	tb.Helper()
-	keys := newRedisKeys(connect(tb))
+	keys := newRedisKeys(tb, connect(tb))
 	return ConfigStoreBackend{
 		Open: func(tb testing.TB, opts redisstate.Options) Store {
 			tb.Helper()

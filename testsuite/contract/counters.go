@@ -45,7 +45,7 @@ func Counters(t *testing.T, open func(tb testing.TB) CountersBackend) *Tally {
 // servers may have other data.
 func CountersOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) CountersBackend {
 	tb.Helper()
-	keys := newRedisKeys(connect(tb))
+	keys := newRedisKeys(tb, connect(tb))
 	return CountersBackend{
 		Open: func(tb testing.TB) *redisstate.Counters {
 			tb.Helper()

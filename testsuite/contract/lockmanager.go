@@ -55,7 +55,7 @@ func LockManager(t *testing.T, open func(tb testing.TB) LockManagerBackend) {
 // servers may have other data.
 func LockManagerOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) LockManagerBackend {
 	tb.Helper()
-	keys := newRedisKeys(connect(tb))
+	keys := newRedisKeys(tb, connect(tb))
 	return LockManagerBackend{
 		Open: func(tb testing.TB, opts locking.Options) locking.LockManager {
 			tb.Helper()

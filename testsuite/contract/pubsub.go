@@ -62,7 +62,7 @@ func PubSub(t *testing.T, open func(tb testing.TB) PubSubBackend) {
 // channels, which need a Cluster. The servers may have other data.
 func PubSubOnRedis(tb testing.TB, client redis.UniversalClient, sharded bool) PubSubBackend {
 	tb.Helper()
-	keys := newRedisKeys(client)
+	keys := newRedisKeys(tb, client)
 	return PubSubBackend{
 		OpenPublisher: func(tb testing.TB, o notifier.PublisherOptions) PubSubPublisher {
 			tb.Helper()

@@ -8,6 +8,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 // redisKeys reads and changes the keys of one namespace directly, without package redisstate.
@@ -17,8 +19,12 @@ type redisKeys struct {
 }
 
 // newRedisKeys returns a new namespace, since other tests may use the same Redis.
-func newRedisKeys(client redis.UniversalClient) redisKeys {
-	return redisKeys{client: client, namespace: "contract:" + uuid.NewString()}
+func newRedisKeys(tb testing.TB, client redis.UniversalClient) redisKeys {
+	prefix := "contract"
+	if chosen, ok := tb.(testinfra.WithKeyPrefix); ok {
+		prefix = chosen.Prefix
+	}
+	return redisKeys{client: client, namespace: prefix + ":" + uuid.NewString()}
 }
 
 // closeAtEnd closes c at the end of the test.

@@ -49,7 +49,7 @@ func Sessions(t *testing.T, open func(tb testing.TB) SessionsBackend) *Tally {
 // servers may have other data.
 func SessionsOnRedis(tb testing.TB, connect func(tb testing.TB) redis.UniversalClient) SessionsBackend {
 	tb.Helper()
-	keys := newRedisKeys(connect(tb))
+	keys := newRedisKeys(tb, connect(tb))
 	return SessionsBackend{
 		Open: func(tb testing.TB, opts redisstate.Options) *redisstate.Sessions {
 			tb.Helper()
