@@ -21,7 +21,8 @@ type resultObserver struct {
 	woken   workflow.Future   // the future of wake
 
 	// unwatched are the calls whose status only an interceptor has turned on. Versions up to 0.7 started no coroutine for
-	// them, so their results are published at the next call, or at the end of the run.
+	// them, so starting one could break the replay of their histories. The results are published at the next call
+	// instead, or at the end of the run.
 	unwatched []*activityCall
 }
 

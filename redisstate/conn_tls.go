@@ -30,8 +30,8 @@ const (
 type TLSOptions struct {
 	// Mode says whether to encrypt. Defaults to TLSByURL.
 	Mode TLSMode
-	// CAFile is a PEM file with the certificates of trusted authorities. Defaults to those
-	// of the system.
+	// CAFile is a PEM file with the certificates of trusted authorities. Defaults to the
+	// system's certificates.
 	CAFile string
 	// CertFile and KeyFile are PEM files with the client's certificate and its key, for
 	// servers that require one. Defaults to none.

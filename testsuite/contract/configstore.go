@@ -20,7 +20,7 @@ type Store interface {
 
 // ConfigStoreBackend is an empty store for one test.
 type ConfigStoreBackend struct {
-	// Open returns another store on the same configs, like that of another process: it shares no
+	// Open returns another store on the same configs, as another process would have: it shares no
 	// memory with earlier stores. It closes the store at the end of the test. The suite sets a TTL
 	// and a size limit in the options; the backend adds others, such as namespace and telemetry.
 	Open func(tb testing.TB, opts redisstate.Options) Store

@@ -13,7 +13,7 @@ import (
 
 // CountersBackend is an empty store of counters for one test.
 type CountersBackend struct {
-	// Open returns another Counters on the same numbers, like that of another process, and closes
+	// Open returns another Counters on the same numbers, as another process would have, and closes
 	// it at the end of the test.
 	Open func(tb testing.TB) *redisstate.Counters
 	// Pass ages the stored values by d.

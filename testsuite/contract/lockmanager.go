@@ -14,7 +14,7 @@ import (
 
 // LockManagerBackend is an empty store of leases for one test.
 type LockManagerBackend struct {
-	// Open returns another manager on the store, like that of another process. It closes the
+	// Open returns another manager on the store, as another process would have. It closes the
 	// manager at the end of the test. The suite sets the durations in the options;
 	// the backend adds others, such as namespace and telemetry.
 	Open func(tb testing.TB, opts locking.Options) locking.LockManager

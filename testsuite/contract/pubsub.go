@@ -26,7 +26,7 @@ type PubSubSubscriber interface {
 
 // PubSubBackend is an empty store of events for one test.
 type PubSubBackend struct {
-	// OpenPublisher returns another publisher on the store, like that of another process, and
+	// OpenPublisher returns another publisher on the store, as another process would have, and
 	// closes it at the end of the test. The backend adds other options, such as namespace and
 	// telemetry.
 	OpenPublisher func(tb testing.TB, opts notifier.PublisherOptions) PubSubPublisher

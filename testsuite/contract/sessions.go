@@ -15,7 +15,7 @@ import (
 
 // SessionsBackend is an empty store of sessions for one test.
 type SessionsBackend struct {
-	// Open returns another Sessions on the same values, like that of another process, and closes
+	// Open returns another Sessions on the same values, as another process would have, and closes
 	// it at the end of the test. The suite sets a TTL in the options.
 	Open func(tb testing.TB, opts redisstate.Options) *redisstate.Sessions
 	// Pass ages the stored values by d.
