@@ -37,7 +37,8 @@ func TestMain(m *testing.M) {
 	if url == "" || os.Getenv(prefixVariable) != "" {
 		os.Exit(m.Run())
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	signal.Ignore(syscall.SIGPIPE) // the keys have to be deleted even if nobody reads the output
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := run(ctx, url, os.Stdout)
 	stop()
 	if err != nil {
