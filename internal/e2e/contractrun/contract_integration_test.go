@@ -80,7 +80,7 @@ func runWorkflow(t *testing.T, options redisstate.Options) {
 		Logger:        options.Logger,
 	})
 	must(t, err)
-	defer plugin.Close(ctx) //nolint:errcheck // the test checks the events itself
+	defer plugin.Close(ctx)
 	temporal, err := client.DialContext(ctx, client.Options{
 		HostPort: os.Getenv(devserver.AddrEnv), Plugins: []client.Plugin{plugin}, Logger: log.NewStructuredLogger(slog.New(slog.DiscardHandler)),
 	})
