@@ -26,8 +26,9 @@ func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
 // Call it with what a model call has used. Or call it before with an estimate, and afterwards with
 // the difference, which may be negative. Spend does not wait for Redis.
 //
-// It fails only if the task queue has no limit, which the worker logs once. Do not return that error
-// from the activity: it is not retryable, and would discard a reply that you have paid for.
+// It fails only if the activity does not run under a queue limit, which local activities and the
+// activities of Temporal's sessions never do. The worker logs that once. Do not return that error from
+// the activity: it is not retryable, and would discard a reply that you have paid for.
 func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 	return activities.Spend(ctx, tokens)
 }
@@ -36,9 +37,9 @@ func Spend[N ~int | ~int32 | ~int64](ctx context.Context, tokens N) error {
 // with the Retry-After of a 429, and then return an error, so that Temporal retries the activity.
 // It never shortens an earlier backoff, and d is capped at an hour.
 //
-// Backoff waits neither for d nor for Redis, and fails only if the activity runs under no limit,
-// which the worker logs once. Return the provider's error alone: joining the two would hide its type
-// from Temporal.
+// Backoff waits neither for d nor for Redis, and fails only if the activity runs under no limit, which
+// the worker logs once. Return only the provider's error from the activity: joining it with the error
+// of Backoff would hide its type from Temporal.
 func Backoff(ctx context.Context, d time.Duration) error {
 	return activities.Backoff(ctx, d)
 }

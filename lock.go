@@ -10,16 +10,21 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// ErrLockLost is the cause of an activity's context (see [context.Cause]) after the activity has
-// lost a lock, or a permit of [WithLimit]. It is [locking.ErrLost].
+// ErrLockLost reports that an activity has lost a lock, or a permit of [WithLimit]. The activity's
+// context is then canceled with a cause that wraps it: test with errors.Is(context.Cause(ctx),
+// ErrLockLost). It is the same value as [locking.ErrLost].
 var ErrLockLost = locking.ErrLost
 
 // WithLock makes the activities that a workflow schedules with the returned context run one at a
 // time with all others that name this lock, in any workflow and on any worker. Each call adds a
 // lock. Child workflows and Nexus operations do not inherit it.
 //
-// An activity that loses its lock is canceled with [ErrLockLost], and Temporal retries it. So a
-// lock does not replace an idempotency key.
+// An activity that loses its lock is canceled with a cause that wraps [ErrLockLost], and Temporal
+// retries it. So a lock does not replace an idempotency key.
+//
+// A local activity on the returned context fails with the error type "PolicyInvalid". If the
+// workflow's worker lacks the plugin, WithLock only logs a warning, and the activities run without
+// the lock.
 //
 // The name has 1 to 256 bytes, and is visible in history and in Redis.
 func WithLock(ctx workflow.Context, name string) workflow.Context {
@@ -27,12 +32,16 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 }
 
 // RunLocked runs fn while the workflow holds the lock with this name. fn may run activities, timers
-// and child workflows, for seconds or for weeks. It is the same lock as that of [WithLock].
+// and child workflows, for seconds or for weeks. RunLocked and [WithLock] use the same lock if they
+// use the same name.
 //
-// The lock is released when fn has returned and its activities have closed. After an error they are
-// canceled, and get a minute unless they have WaitForCancellation. If the workflow is terminated, the
-// next in line gets the lock within 90 s. If the workflow loses the lock, fn's next activity fails
-// with the error type "LeaseLost", and RunLocked returns that error.
+// The lock is released when fn has returned and its activities have closed. If fn returns an error,
+// its activities are canceled, and the release waits up to a minute for them, or without that limit
+// if they have WaitForCancellation.
+//
+// If the workflow is terminated, the next in line gets the lock within 90 s. If the workflow loses
+// the lock, fn's next activity fails with the error type "LeaseLost", and RunLocked returns that
+// error.
 //
 // To continue as new, return from fn, then drain the signals, and then continue as new.
 //
@@ -43,7 +52,8 @@ func RunLocked(ctx workflow.Context, name string, fn func(workflow.Context) erro
 }
 
 // RunLimited runs fn while the workflow holds one of the n permits of a limit, which it shares with
-// [WithLimit]. It works like [RunLocked], except that a lost permit fails nothing.
+// [WithLimit]. It works like [RunLocked], except that fn continues if the permit is lost, so more
+// than n may run. [interceptors.RunLimited] has the details.
 func RunLimited(ctx workflow.Context, name string, n int, fn func(workflow.Context) error) error {
 	return interceptors.RunLimited(ctx, name, n, fn)
 }

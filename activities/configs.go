@@ -45,10 +45,10 @@ func Store(ctx context.Context) (redisstate.ConfigStore, error) {
 	return store, nil
 }
 
-// SaveConfigs saves configs and returns their refs in the order of the entries. Entries without a
-// Workflow belong to the activity's own workflow. Saving the same content again, as a retried
-// activity does, returns the same refs. Errors: [ErrNoPlugin], and those of
-// [redisstate.ConfigStore.Set], which the activity may return as they are.
+// SaveConfigs saves configs and returns their refs in the order of the entries. Entries without a Workflow belong
+// to the activity's own workflow. Saving the same content again, as a retried activity does, returns the same
+// refs. Errors: [ErrNoPlugin], and the errors of [redisstate.ConfigStore.Set], which the activity may return as
+// they are.
 func SaveConfigs(ctx context.Context, entries ...redisstate.Entry) ([]redisstate.Ref, error) {
 	store, err := Store(ctx)
 	if err != nil {

@@ -20,7 +20,7 @@ var (
 	// ErrNoConfig means that the activity was scheduled without a config.
 	ErrNoConfig = errors.New("the activity was scheduled without a config; " +
 		"use temporalredis.WithConfig in the workflow, and add the plugin to the worker that runs the workflow")
-	// ErrNoLease means that the activity holds no lease.
+	// ErrNoLease means that the activity holds no lock, and so has no fencing token. A permit of a limit does not count.
 	ErrNoLease = errors.New("the activity holds no lease; " +
 		"schedule it with temporalredis.WithLock, inside RunLocked, or with the policy interceptors.Critical")
 	// ErrNoLimit means that the activity does not run under a limit to which Spend or Backoff could apply.
@@ -44,7 +44,8 @@ func (briefError) Error() string { return "a programming error" }
 
 func (c briefError) Is(target error) bool { return errors.Is(c.err, target) }
 
-// missing returns the error for a context without what op needs: err, or ErrNoPlugin.
+// missing returns the error for a context that lacks a value that op needs. That is ErrNoPlugin if the worker has no
+// plugin, and otherwise err.
 func missing(ctx context.Context, op string, err error) error {
 	if _, ok := redisstate.StoreFromContext(ctx); !ok {
 		return misuse(op, ErrNoPlugin)
@@ -52,8 +53,8 @@ func missing(ctx context.Context, op string, err error) error {
 	return misuse(op, err)
 }
 
-// missingFromCall is missing for what a workflow usually gives to its activities. A standalone activity has no
-// workflow, so its error gets another remedy.
+// missingFromCall is like missing, for a value that a workflow usually gives to its activities. A standalone activity
+// has no workflow, so its error gets the text ifStandalone, which names another remedy.
 func missingFromCall(ctx context.Context, op string, err error, ifStandalone string) error {
 	if activity.IsActivity(ctx) && activity.GetInfo(ctx).WorkflowExecution.ID == "" {
 		err = standaloneError{usual: err, text: ifStandalone}

@@ -6,11 +6,13 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// Fence returns the fencing token of the running activity's first lock: that of the outermost
-// interceptors.RunLocked around it, else that of its policy, else that of its first interceptors.WithLock. Permits of
-// limits do not count. Store the token with every write to a database, and reject writes whose token is lower than
-// the stored one. It increases, with gaps, each time the resource is locked, and needs 64 bits (BIGINT).
-// Errors: [ErrNoLease], [ErrNoPlugin].
+// Fence returns the fencing token of the running activity's first lock. That is the lock of the outermost enclosing
+// interceptors.RunLocked, else the lock of the activity's policy, else the lock of the first interceptors.WithLock.
+// Permits of limits do not count.
+//
+// Store the token with every write to a database, and reject writes whose token is lower than the stored one. It
+// increases, with gaps, each time the resource is locked, and needs 64 bits (BIGINT). Errors: [ErrNoLease],
+// [ErrNoPlugin].
 func Fence(ctx context.Context) (uint64, error) {
 	if lease, ok := locking.FromContext(ctx); ok && lease.Place() == 0 {
 		return lease.Fence(), nil

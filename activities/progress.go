@@ -14,8 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// Done is the progress of an activity, to pass to Progress. `temporal-redis watch` and the page in
-// the browser show it.
+// Done is the progress of an activity, to pass to Progress. `temporal-redis watch` and the web UI show it.
 type Done struct {
 	// Done is the number of finished units of work, out of Total. Total is 0 if unknown.
 	Done  int64 `json:"done"`
@@ -29,8 +28,8 @@ type Done struct {
 // over. It does not wait for Redis and does not fail during an outage. In a standalone activity it
 // publishes nothing, because events belong to a workflow.
 //
-// Errors: [ErrNoPlugin], [notifier.ErrInvalidEvent] (for example
-// if data is too large), and those of encoding/json.
+// Errors: [ErrNoPlugin], [notifier.ErrInvalidEvent] (for example if data is too large), and the errors of
+// encoding/json.
 func Progress(ctx context.Context, data any) error {
 	publisher, ok := notifier.FromContext(ctx)
 	if !ok || !activity.IsActivity(ctx) {

@@ -150,7 +150,7 @@ func stepsWorkflow(ctx workflow.Context, input steps) error {
 		step = argumentStep
 		arguments = []any{input.Argument}
 	case input.BadgerID != "":
-		step = "Decode" // of badgerStore
+		step = "Decode" // the activity badgerStore.Decode
 		arguments = []any{input.BadgerID}
 	}
 	if input.Lock {

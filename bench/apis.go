@@ -125,7 +125,7 @@ func (l apiLoad) handler() http.HandlerFunc {
 		case rand.Float64() < l.errors:
 			w.WriteHeader(http.StatusServiceUnavailable)
 		default:
-			_ = sleep(r.Context(), l.latency) // the client has left otherwise
+			_ = sleep(r.Context(), l.latency) // fails only if the client has left
 		}
 	}
 }

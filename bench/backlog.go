@@ -56,7 +56,7 @@ func backlogRows() []harness.Row {
 }
 
 type backlogPlan struct {
-	each, round time.Duration // of an activity, and of a round
+	each, round time.Duration // how long an activity takes, and how long a round takes
 	hasUrgent   bool
 }
 
@@ -234,7 +234,7 @@ func (s *backlogSide) startCounting() {
 	clear(s.requests)
 }
 
-// extraRequests returns the requests for each activity, without those that the SDK sends by the clock.
+// extraRequests returns the requests for each activity, without those that the SDK sends periodically.
 func (s *backlogSide) extraRequests(env *harness.Env) float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

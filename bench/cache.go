@@ -17,8 +17,8 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// cacheRows count the calls of the function that stands for a database, and not the caches' own metrics.
-// Their value is how far the hit rate is below the best possible one.
+// cacheRows measure how far the hit rates of the caches are below the best possible ones. They count the
+// calls of the function that stands for a database, instead of trusting the caches' own metrics.
 func cacheRows() []harness.Row {
 	return []harness.Row{
 		{
@@ -49,7 +49,8 @@ const (
 // readCounts is the result of a round. No read-through cache needs fewer than minLoads loads.
 type readCounts struct{ reads, loads, minLoads int }
 
-// hitRates runs each round in its own environment.
+// hitRates returns how far the measured hit rates are below the best possible ones. It runs each round
+// in its own environment.
 func hitRates(env *harness.Env, round func(*harness.Env, *rand.Rand) (readCounts, error)) (harness.Outcome, error) {
 	r := env.Rand()
 	var rates []harness.Pair
@@ -74,7 +75,8 @@ func runConfigHitRate(ctx context.Context, env *harness.Env) (harness.Outcome, e
 	for _, c := range configs {
 		database[c.ID] = c
 	}
-	// Only saving yields references. The workers never see this Redis.
+	// This Redis only serves to get the references, by saving the configs. The workers use another, empty
+	// one.
 	server, _, err := env.Redis(ctx, 1)
 	if err != nil {
 		return harness.Outcome{}, err
@@ -161,7 +163,8 @@ func readStates(ctx context.Context, env *harness.Env, r *rand.Rand) (readCounts
 	return readCounts{reads: commits * readsPerCommit, loads: int(loads.Load()), minLoads: commits}, err
 }
 
-// commitAndRead fails on a stale read, which would otherwise count as a hit.
+// commitAndRead changes a state several times, and reads it after each commit. It fails on a stale read,
+// which would otherwise count as a hit.
 func commitAndRead(ctx context.Context, anyWorker func() *redisstate.Cache[int64], id string, row *atomic.Int64) error {
 	for range commitsPerState {
 		changes := anyWorker().Changes()

@@ -56,7 +56,7 @@ func configRows() []harness.Row {
 	}
 }
 
-// configs compares typed reads or writes of our store with those of another library.
+// configs compares typed reads or writes of our store with the same operations of another library.
 type configs struct {
 	plan    harness.Plan
 	reads   bool // or else writes
@@ -228,7 +228,8 @@ func setAll(ctx context.Context, client *redis.Client, configs []*taskconfig.Con
 	return nil
 }
 
-// runMemory saves new configs in each round: the same ones would take the same memory.
+// runMemory measures the memory that a config takes in Redis. It saves new configs in each round, because
+// the same ones would take the same memory.
 func runMemory(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	r := env.Rand()
 	var pairs []harness.Pair

@@ -77,7 +77,7 @@ func (c *crowds) measureOnce(ctx context.Context, env *harness.Env) error {
 // crowd holds activities until it has been measured.
 type crowd struct {
 	missing  atomic.Int64  // activities that have not begun
-	complete chan struct{} // closed when all have
+	complete chan struct{} // closed when all activities have begun
 	measured chan struct{} // closed to end them
 }
 

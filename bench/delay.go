@@ -99,7 +99,7 @@ func (s side) eventDelays(ctx context.Context, name string, workflows int, input
 	return slices.Concat(delays...), s.flush(ctx) // so that the next ones find the publisher idle
 }
 
-// watch is eventDelays for one workflow.
+// watch runs one workflow, and returns the age of each of its events when it arrived.
 func (s side) watch(ctx context.Context, id string, input steps) (delays []time.Duration, err error) {
 	hub, err := s.plugin.Subscriber(ctx)
 	if err != nil {

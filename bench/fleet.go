@@ -21,7 +21,7 @@ import (
 
 const (
 	fleetSize     = 3           // workers behind a queue limit
-	workflowQueue = "workflows" // of the workflows that feed such queues
+	workflowQueue = "workflows" // the task queue of the workflows that call those workers
 	callActivity  = "call"      // the only activity of those workers
 )
 

@@ -67,7 +67,7 @@ type accountFleet struct {
 	variant              variant
 	workers, callersEach int
 	limitPerSecond       int
-	latency              time.Duration // the mean of a call
+	latency              time.Duration // the mean duration of a call
 	seconds              int
 }
 

@@ -82,7 +82,7 @@ type contest struct {
 
 	mu         sync.Mutex
 	lineFormed chan struct{} // the first holder waits for it
-	returnedAt time.Time     // of the last holder's function
+	returnedAt time.Time     // when the last holder's function returned
 	handovers  []time.Duration
 }
 

@@ -18,8 +18,8 @@ import (
 // The baselines of the latency rows. Each saves its config in Badger.
 const (
 	asArgument  = iota // the design that the plugin replaces
-	withoutGzip        // shows what the plugin gains only by turning gzip off
-	byID               // shows what it gains only by passing references
+	withoutGzip        // shows how much of the plugin's gain comes from turning gzip off
+	byID               // shows how much of the gain comes from passing references
 )
 
 // latencyRows compare a workflow with a config in Redis with three baselines, for four sizes of the config.

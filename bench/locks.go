@@ -22,7 +22,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// lockTTL is the life of locks on both sides.
+// lockTTL is the TTL of locks on both sides.
 const lockTTL = 30 * time.Second
 
 // lockNames is the number of resources that each side locks in turn.

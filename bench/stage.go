@@ -81,8 +81,8 @@ type setup struct {
 	plugin      *worker.Plugin // nil: it has none
 	slots       int            // for activities
 	register    func(sdkworker.Registry)
-	compresses  bool // its requests to Temporal, which the plugin never does
-	sdkDefaults bool // for its slots and pollers
+	compresses  bool // it compresses its requests to Temporal, which the plugin turns off
+	sdkDefaults bool // it uses the SDK's default numbers of slots and pollers
 }
 
 // start starts a worker. Unless sdkDefaults is set, it has the same pollers with and without the plugin, so that a row

@@ -125,7 +125,8 @@ func newTokenLoad(d deployment, v variant) *providerLoad {
 	return load
 }
 
-// call spends after the call, without an estimate, which overshoots the most.
+// call calls the provider, and reports the tokens with Spend only afterwards. That way of using Spend
+// overshoots the budget the most.
 func (v variant) call(ctx context.Context, provider mockprovider.Client, random *rand.Rand) error {
 	used, err := provider.Generate(ctx, mockprovider.Request{Tokens: smallestCall + random.IntN(largestCall-smallestCall+1)})
 	if v == concurrencyOnly {

@@ -50,7 +50,7 @@ func waitingRows() []harness.Row {
 type fullLimit struct {
 	workers, permits int
 	work             time.Duration // the mean time for which a permit is held
-	span             time.Duration // of the measurement, after the warm-up
+	span             time.Duration // how long the measurement lasts, after the warm-up
 }
 
 type fullLimitResult struct{ commands, use, wait harness.Pair }

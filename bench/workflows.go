@@ -90,7 +90,8 @@ func compareReplays(ctx context.Context, env *harness.Env) (harness.Outcome, err
 	return alternate(env, harness.Microseconds, ourReplays, theirReplays)
 }
 
-// replaysOf records a history. Its result replays that, and returns the microseconds for each activity.
+// replaysOf records a history. It returns a function that replays the history, and reports the microseconds for
+// each activity.
 func replaysOf(ctx context.Context, s side, activities int) (func(int) (float64, error), error) {
 	if err := s.run(ctx, "recorded", sequenceWorkflow, sequence{Activities: activities}); err != nil {
 		return nil, err
@@ -115,7 +116,7 @@ func replaysOf(ctx context.Context, s side, activities int) (func(int) (float64,
 
 	return func(int) (float64, error) {
 		const replays = 30
-		runtime.GC() // of the other side's garbage
+		runtime.GC() // collects the other side's garbage before the measurement
 		before := processorTime()
 		for range replays {
 			if err := replayer.ReplayWorkflowHistory(log.NewStructuredLogger(slog.New(slog.DiscardHandler)), history); err != nil {

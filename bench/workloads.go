@@ -31,7 +31,7 @@ const (
 	maxTrial = 75 * time.Second
 )
 
-// workloadRows compare the waits in generated workloads with those of an ideal scheduler.
+// workloadRows compare the waits in generated workloads with the waits under an ideal scheduler.
 func workloadRows() []harness.Row {
 	scores := &once[[]float64]{measure: scoreWorkloads}
 	return []harness.Row{

@@ -34,8 +34,8 @@ type Options[T any] struct {
 // ConfigStore has the methods of Compozy's services.ConfigStore. T is the application's config
 // type. Create one with [NewConfigStore]. It is safe for concurrent use.
 //
-// In addition to the errors named below, methods return those of [redisstate.ConfigStore],
-// wrapped: [errors.Is] finds [redisstate.ErrUnavailable] and the others.
+// In addition to the errors named below, methods return the errors of [redisstate.ConfigStore], wrapped:
+// [errors.Is] finds [redisstate.ErrUnavailable] and the others.
 type ConfigStore[T any] struct {
 	store   Store
 	options Options[T]

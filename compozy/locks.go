@@ -66,7 +66,7 @@ const noName = "lock:"
 // lock masters it is at most the manager's quarantine, which is its TTL unless an option sets a
 // longer one.
 //
-// Errors: [ErrLockNotAcquired], and those of [locking.Manager.Acquire], wrapped.
+// Errors: [ErrLockNotAcquired], and the errors of [locking.Manager.Acquire], wrapped.
 func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.Duration) (L, error) {
 	var none L
 	if ctx == nil {
@@ -105,8 +105,8 @@ func (l *Lock) Release(ctx context.Context) error {
 	return l.whileHeld(ctx, l.lease.Release, "release")
 }
 
-// Refresh renews the lock now, in addition to the background renewals. Errors: those of Release.
-// After [locking.ErrUnavailable] the lock may still be held.
+// Refresh renews the lock now, in addition to the background renewals. It returns the same errors as
+// Release. After [locking.ErrUnavailable] the lock may still be held.
 func (l *Lock) Refresh(ctx context.Context) error {
 	return l.whileHeld(ctx, l.lease.Renew, "refresh")
 }

@@ -21,8 +21,7 @@ type Envelope[ID ~string] struct {
 	Data      json.RawMessage
 }
 
-// StreamOptions convert between the adapter's types and those of the application. Both
-// functions are required.
+// StreamOptions convert between the adapter's types and the application's types. Both functions are required.
 type StreamOptions[ID ~string, E, V any] struct {
 	// Event returns the type and the data of the application's streaming.Event.
 	Event func(E) (kind string, data any)
@@ -30,9 +29,9 @@ type StreamOptions[ID ~string, E, V any] struct {
 	Envelope func(Envelope[ID]) V
 }
 
-// StreamPublisher has the methods of Compozy's streaming.Publisher. ID, E and V are the
-// application's core.ID, Event and Envelope. It writes events to the execution's log, interleaved
-// with those of the worker plugin, with increasing ids. It is safe for concurrent use.
+// StreamPublisher has the methods of Compozy's streaming.Publisher. ID, E and V are the application's core.ID, Event
+// and Envelope. It writes events to the execution's log, interleaved with the worker plugin's events, with increasing
+// ids. It is safe for concurrent use.
 //
 // Compozy's events carry whole outputs, so raise [notifier.PublisherOptions.MaxDataBytes]: Publish rejects larger events.
 type StreamPublisher[ID ~string, E, V any] struct {
@@ -60,11 +59,12 @@ type liveEnvelope struct {
 	Data      json.RawMessage `json:"data"`
 }
 
-// Publish appends an event to the execution's log, and publishes it on Channel and on workflow:<id>. Errors:
-// Compozy's for a missing id or type, and those of [notifier.BackgroundPublisher.Append].
+// Publish appends an event to the execution's log, and publishes it on Channel and on workflow:<id>. It returns
+// Compozy's errors for a missing id or type, and the errors of [notifier.BackgroundPublisher.Append].
 //
 // At the start of an outage, a call or two may wait for Redis. Further calls for the same master fail immediately with
-// [notifier.ErrUnavailable], until a second after its recovery at most. Their events are not sent later.
+// [notifier.ErrUnavailable], and work again within a second after the master has recovered. Their events are not sent
+// later.
 func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, event E) (V, error) {
 	var none V
 	kind, data := p.options.Event(event)
@@ -96,9 +96,9 @@ func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, even
 	return p.options.Envelope(Envelope[ID]{ID: id, ExecID: execID, Type: kind, Timestamp: now, Data: payload}), nil
 }
 
-// Replay returns the events of the log after an id, oldest first, at most limit; 0 means
-// all. Events of the worker plugin have the type status, progress or gap, and the JSON of
-// the [notifier.Event] as data. Errors: those of [notifier.Hub.Read].
+// Replay returns the events of the log after an id, oldest first, at most limit; 0 means all. Events of the worker
+// plugin have the type status, progress or gap, and the JSON of the [notifier.Event] as data. It returns the errors of
+// [notifier.Hub.Read].
 func (p *StreamPublisher[ID, E, V]) Replay(ctx context.Context, execID ID, afterID int64, limit int) ([]V, error) {
 	events, err := p.hub.Read(ctx, string(execID), afterID, limit)
 	if err != nil {

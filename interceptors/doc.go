@@ -31,7 +31,7 @@
 //
 // # Not for
 //
-// Business retries.
+// Retrying your activity's own errors. Use Temporal's RetryPolicy for those.
 package interceptors
 
 // # How an activity runs
@@ -80,9 +80,11 @@ package interceptors
 // and only its head queries Redis. Beyond the tenth, an activity is requeued if its turn is over 20 s away, and
 // returns shortly before that. For Redis itself, attempts wait in the worker.
 //
-// docs/reference/waiting.md has the rules for who starts next, among workers and on a limited queue. A worker that has
-// been without Redis for 11 s, or has never reached it, requeues a task after a second the first six times, unless the
-// task has a schedule-to-start timeout. A task without our header is requeued that early only in the second case.
+// docs/reference/waiting.md has the rules for who starts next, among workers and on a limited queue.
+//
+// If a worker has been without Redis for 11 s, or has never reached it, another worker may do better. So it requeues an
+// activity after only a second, up to six times, unless the activity has a schedule-to-start timeout. An activity
+// without the plugin's header is requeued that early only by a worker that has never reached Redis.
 //
 // # How an attempt waits
 //

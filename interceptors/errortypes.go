@@ -39,7 +39,7 @@ const (
 	// without the plugin.
 	TimedOut = "TimedOut"
 	// WorkerNotRunning: an activity started before the worker had started or after it had stopped, or the worker's
-	// keys are those of another Temporal namespace. Retryable.
+	// keys belong to another Temporal namespace. Retryable.
 	WorkerNotRunning = "WorkerNotRunning"
 	// WorkerBusy: the worker accepted the attempt while others waited, and then had no free slot for it.
 	// Retryable, benign, with a next-retry delay.

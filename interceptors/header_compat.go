@@ -90,14 +90,17 @@ func (o *original) hasNegativeOptions() bool {
 // error that quotes it, instead of running the activity without its locks.
 const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer"
 
-// reservedHoldKey does the same for the calls in and around RunLocked and RunLimited, and workers before version 0.6.
-// These find it in the policy, or where named has saved the policy.
+// reservedHoldKey is a Policy.LockKey that makes workers before version 0.6 reject the activities in and around
+// RunLocked and RunLimited, which they do not support. They find it in the header's policy, or in the policy that is
+// saved in named.
 const reservedHoldKey = "RunLocked and RunLimited need temporal-redis 0.6 or newer"
 
-// reservedAwaitKey does the same for hold.AwaitActivity, and workers before version 0.7.
+// reservedAwaitKey is a Policy.LockKey that makes workers before version 0.7 reject hold.AwaitActivity, which they
+// do not support.
 const reservedAwaitKey = "this step of RunLocked and RunLimited needs temporal-redis 0.7 or newer"
 
-// forOlderWorkers returns the envelope as it is sent.
+// forOlderWorkers returns the header as it is sent: with a reserved LockKey if older workers have to reject the
+// activity.
 func (e envelope) forOlderWorkers() envelope {
 	if !e.CanceledSince.IsZero() {
 		e.Policy.Lock, e.Policy.LockKey = On, reservedAwaitKey

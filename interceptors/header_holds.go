@@ -17,10 +17,11 @@ type holds struct {
 	IsBounded bool `json:"bounded,omitempty"`
 	// Canceled are the activities that have to close before the code of this one starts.
 	Canceled []cancellation `json:"canceled,omitempty"`
-	// HasOneAttempt is true if there are such activities, and a timeout of the first attempt is final. The server leaves
-	// the retry policy out of eager tasks.
+	// HasOneAttempt is true if Canceled is not empty, and no retry would follow a timeout of the first attempt. The
+	// header has to say so, because the server leaves the retry policy out of eager tasks.
 	HasOneAttempt bool `json:"one_attempt,omitempty"`
-	// SkipsHeld is true if the lock of the policy is an interceptor's. It is then no error if a hold has that lock.
+	// SkipsHeld is true if an interceptor, and not the workflow, has turned on Policy.Lock. If an enclosing RunLocked
+	// already holds that lock, the activity then skips it instead of failing.
 	SkipsHeld bool `json:"skips_held,omitempty"`
 	// OriginalRun is the id with which the run has started. After a reset, the activity's run has another.
 	OriginalRun string `json:"run,omitempty"`
@@ -29,13 +30,14 @@ type holds struct {
 	LockKey string `json:"lock_key,omitempty"`
 }
 
-// skips reports whether an activity does without a lock of its policy. h may be nil.
+// skips reports whether an activity need not take a lock of its policy, because an enclosing RunLocked holds it. h may
+// be nil.
 func (h *holds) skips(lock string) bool {
 	return h != nil && h.SkipsHeld && slices.ContainsFunc(h.Inside, func(r holdRef) bool { return r.isLock() && r.Name == lock })
 }
 
-// holdRef names a hold of the activity's run. Headers and the result of the activity that acquires have its JSON, so
-// that never changes.
+// holdRef names a hold of the activity's run. Its JSON form must never change, because histories contain it: in
+// headers, and as the result of the activity that acquires the hold.
 type holdRef struct {
 	Name    string     `json:"name"`
 	Permits int        `json:"places,omitempty"` // 0 for a lock
@@ -60,7 +62,7 @@ func (r holdRef) isAmong(locks []string, limits []limit) bool {
 	return slices.ContainsFunc(limits, func(l limit) bool { return l.Name == r.Name })
 }
 
-// call describes the call for errors.
+// call returns a text such as RunLocked("name"), for error messages.
 func (r holdRef) call() string {
 	if r.isLock() {
 		return fmt.Sprintf("RunLocked(%q)", excerpt.Of(r.Name, MaxNameBytes))
@@ -72,8 +74,8 @@ func (r holdRef) heldAlready() error {
 	return fmt.Errorf("interceptors: the workflow holds this name already, inside %s, and could wait for itself; do not ask for it again", r.call())
 }
 
-// cancellation names canceled activities in a header. A workflow does not know their ids, so it stands for all of a type
-// that have started since the first was scheduled. The times are the server's.
+// cancellation names canceled activities in a header. A workflow does not know their ids, so a cancellation stands for
+// all canceled activities of a type that have started since a given time. The times are on the Temporal server's clock.
 type cancellation struct {
 	Type  string    `json:"type,omitempty"` // "": any
 	Since time.Time `json:"since"`

@@ -28,8 +28,8 @@ type limit struct {
 
 func (l limit) line() waitlist.Name { return waitlist.Name{Name: l.Name, Permits: l.Permits} }
 
-// validate checks names and sizes. A workflow that got this error must get it again in a replay, and one that
-// did not must not. So these rules never change.
+// validate checks names and sizes. These rules must never change, because a replay has to accept and reject
+// the same calls as the original run.
 func (n *named) validate() error {
 	var errs []error
 	for _, name := range n.Locks {

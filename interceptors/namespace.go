@@ -6,8 +6,9 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// A plugin that is not on the client does not learn the worker's Temporal namespace, so its keys may be those of another.
-// The two would share configs, locks and events. So such a worker runs only what needs no Redis, and publishes nothing.
+// A plugin that is not on the client does not learn the worker's Temporal namespace, so its keys may belong to another
+// namespace. The two namespaces would share configs, locks and events. So such a worker runs only what needs no Redis,
+// and publishes nothing.
 
 var errNamespace = errors.New("put the plugin on the worker's client, or set its Options.TemporalNamespace")
 

@@ -113,9 +113,9 @@ func (o Options) validate() error {
 // Validate checks the options without any I/O.
 func (o Options) Validate() error { return o.withDefaults().validate() }
 
-// policy merges the policies of a call: its own first, then that of its type, the default, and the
-// built-in one. The default policy does not apply to the plugin's own activities, which have no
-// config and no lock.
+// policy merges the policies of a call: the call's own policy comes first, then the policy of the activity
+// type, the default policy, and the built-in one. The default policy does not apply to the plugin's own
+// activities, which have no config and no lock.
 func (o *Options) policy(activityType string, call Policy) Policy {
 	if isOfSession(activityType) {
 		return Policy{Config: Off, Lock: Off, Status: Off, Pause: Off}

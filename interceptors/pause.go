@@ -16,9 +16,9 @@ type Pause struct {
 	// because another worker may be able to run it. Once an outage has lasted 11 s, the first few waits of an activity end
 	// sooner, after Options.RetryDelay. At least 10 ms. Defaults to 1 min.
 	HoldFor time.Duration
-	// HoldSlots is how many attempts of a worker may wait for Redis concurrently. Any more are requeued
-	// immediately. Attempts free their slots while they wait, also with your own Tuner. The worker stops polling
-	// while this many attempts, and at least 1,000, wait for anything. At least 1. Defaults to 1,000.
+	// HoldSlots is how many attempts of a worker may wait for Redis concurrently. Any more are requeued immediately.
+	// Attempts free their slots while they wait, also with your own Tuner. The worker stops polling while max(HoldSlots,
+	// 1000) attempts wait for anything. The minimum is 1. Defaults to 1,000.
 	//
 	// If the client lacks the plugin, or Attempts is Off, attempts keep their slots while they wait. With your own
 	// Tuner, the default is then half of its activity slots.
@@ -26,8 +26,8 @@ type Pause struct {
 	// Retry requeues an attempt whose wait for Redis has timed out, with a retryable, benign ApplicationError. With
 	// Off, the attempt fails with an ordinary error, and counts against MaximumAttempts. Defaults to on.
 	Retry Mode
-	// Attempts lets attempts ask the server for more time, and for another attempt when they are requeued. With
-	// Off, waits use the activity's time and slot, and all attempts count. Defaults to on.
+	// Attempts lets attempts ask the server for more time, and for another attempt when they are requeued. With Off,
+	// waits count against the activity's timeouts and keep its slot, and all attempts count. Defaults to on.
 	Attempts Mode
 	// OutageBudget was the longest outage that activities could wait for.
 	//

@@ -41,7 +41,7 @@ func newCall(ctx workflow.Context, run *workflowInbound, activityType string, is
 	return c
 }
 
-// complete adds to the settings of a context all else that the header has.
+// complete returns the whole header of a call. env has only the settings from the workflow's context.
 func (c *activityCall) complete(ctx workflow.Context, activityType string, env envelope) envelope {
 	options := &c.run.worker.options
 	policy := options.policy(activityType, env.Policy)
@@ -94,13 +94,14 @@ func (c *activityCall) intercepted(ctx workflow.Context, activityType string) en
 	return env
 }
 
-// isAbout reports whether the call's events are about an activity that is sent for it. An interceptor may replace the
-// call's activity by one of another type, or add such activities.
+// isAbout reports whether the call's status events should describe the activity of this type that is being sent to the
+// SDK. That is not a given: an interceptor may replace the call's activity by one of another type, or schedule further
+// activities.
 func (c *activityCall) isAbout(activityType string) bool {
 	return activityType == c.activityType || !c.isSent || c.event.ActivityType != c.activityType
 }
 
-// describe sets what the call's events have.
+// describe sets the fields that all status events of the call share, such as the task name.
 func (c *activityCall) describe(ctx workflow.Context, activityType string, env *envelope) {
 	c.event = notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: c.number, ActivityType: activityType}
 	c.queue = cmp.Or(workflow.GetActivityOptions(ctx).TaskQueue, workflow.GetInfo(ctx).TaskQueueName)
@@ -118,7 +119,8 @@ func (c *activityCall) publishPending(ctx workflow.Context) {
 	c.run.publish(ctx, ev)
 }
 
-// publishResult publishes the final status of a call that has ended, unless only a program's wrapper knows it.
+// publishResult publishes the final status of a call that has ended, unless the result is only available from a future
+// that one of the program's interceptors has created.
 func (c *activityCall) publishResult(ctx workflow.Context) {
 	result := c.scheduled
 	if !c.hasResultOfSDK() {
@@ -142,12 +144,14 @@ func (c *activityCall) isSelectable() bool {
 
 func (c *activityCall) hasResultOfSDK() bool { return c.scheduled != nil && c.scheduled.IsReady() }
 
-// waitsForGet reports whether a wrapper that is not ready may become so only in its Get, since no activity is in flight.
+// waitsForGet reports whether the call's future is an interceptor's wrapper with no activity in flight. Such a future
+// may become ready only when its Get is called.
 func (c *activityCall) waitsForGet() bool {
 	return !c.isSelectable() && (c.scheduled == nil || c.scheduled.IsReady())
 }
 
-// hasEnded reports whether the call's status is final. A wrapper may be ready, and have scheduled the activity again.
+// hasEnded reports whether the call's status is final. A ready future is not enough if an interceptor has wrapped it,
+// because the wrapper may have scheduled the activity again.
 func (c *activityCall) hasEnded() bool {
 	return c.future.IsReady() && (c.isSelectable() || c.scheduled == nil || c.scheduled.IsReady())
 }

@@ -34,8 +34,9 @@ type sentActivity struct {
 	scheduled    time.Time
 }
 
-// watch starts the log, unless it runs. Call it only where another coroutine starts too. This one then never makes
-// progress and never ends, so the SDK runs the others exactly as often as without it.
+// watch starts the coroutine that updates the log, unless it is running. Call it only where another coroutine starts
+// too. The log's coroutine never unblocks and never ends, so the SDK then runs the other coroutines exactly as often as
+// without it, which replays depend on.
 func (l *cancelLog) watch(ctx workflow.Context, run *workflowInbound) {
 	if l.sdk != nil || inTestEnvironment(ctx) {
 		return
@@ -62,7 +63,7 @@ func (l *cancelLog) add(ctx workflow.Context, activityType string, future workfl
 	last.activities = append(last.activities, sentActivity{future: future, scope: around, activityType: activityType, scheduled: l.sdk.Now(ctx)})
 }
 
-// update looks at all open activities.
+// update records the cancellations among all open activities, and forgets the activities that have ended.
 func (l *cancelLog) update(ctx workflow.Context) {
 	now := l.sdk.Now(ctx)
 	l.open = slices.DeleteFunc(l.open, func(g *cancelGroup) bool {
@@ -71,7 +72,8 @@ func (l *cancelLog) update(ctx workflow.Context) {
 	})
 }
 
-// updateCanceled looks at the activities whose contexts the running coroutine has canceled since the last update.
+// updateCanceled records the cancellations of the activities whose contexts the running coroutine has canceled since
+// the last update.
 func (l *cancelLog) updateCanceled(ctx workflow.Context) {
 	for _, g := range l.open {
 		if len(g.activities) > 0 && g.ctx.Err() != nil {
@@ -112,7 +114,8 @@ func (g *cancelGroup) isCanceled(a sentActivity) bool {
 	return g.ctx.Err() != nil
 }
 
-// cancellations are those of one hold, oldest first. None covers another.
+// cancellations lists the canceled activities of one hold, oldest first. An entry that another entry includes is left
+// out.
 type cancellations struct{ all []cancellation }
 
 func (c *cancellations) add(next cancellation, now time.Time) {
@@ -123,10 +126,11 @@ func (c *cancellations) add(next cancellation, now time.Time) {
 	c.all = append(c.all, next)
 }
 
-// maxCancellations bounds the header.
+// maxCancellations is how many cancellations a header lists at most.
 const maxCancellations = 8
 
-// forHeader returns those that are not over. If there are too many, the last one covers the rest.
+// forHeader returns the cancellations that a new activity still has to wait for. If there are more than
+// maxCancellations, the last entry is widened to include the rest.
 func (c *cancellations) forHeader(now time.Time) (listed []cancellation) {
 	for _, next := range c.all {
 		switch {

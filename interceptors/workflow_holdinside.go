@@ -12,22 +12,24 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 )
 
-// This file has what the function of a hold has started, and how the release waits for it.
+// This file tracks the activities and child workflows that start inside RunLocked or RunLimited, so that the release
+// can wait for them.
 //
 // The function gets the SDK's own futures, with the user's options. No other future is ready at the same moment for a
 // Selector, or decodes with the activity's data converter. But without WaitForCancellation such a future is ready as soon
 // as its activity is canceled, and the SDK hides the real end. So hold.AwaitActivity queries the server for that
 // (activity_holdcanceled.go).
 
-// cancelGrace is how long a release waits for what was canceled: a minute, which histories record. Workers cancel the code
-// of such activities within a round, so two rounds allow for one request that fails.
+// cancelGrace is how long a release waits for canceled activities and child workflows: a minute, which histories
+// record. Workers cancel the code of such activities within one activitytask.Round, so two rounds allow for one request
+// that fails.
 const cancelGrace = 2*activitytask.Round + 10*time.Second
 
 // compensationRounds is how often the other coroutines may run after an error, before the release looks at what is open.
 // One that compensates may first have to hear from others, and each of those takes a round.
 const compensationRounds = 8
 
-// inside is what the function of a hold has started, also in nested holds.
+// inside tracks the activities and child workflows that the function of a hold has started, also in nested holds.
 type inside struct {
 	steps     []*step       // oldest first; some may have closed
 	canceled  cancellations // see cancelLog
@@ -37,8 +39,8 @@ type inside struct {
 
 	// These keep a fan-out from taking quadratic time; see add.
 	lastTask    int               // the length of history when the last step was added
-	unread      []workflow.Future // of the activities among the steps, until their results are read
-	hasWrappers bool              // a program's interceptor has wrapped one of those
+	unread      []workflow.Future // the futures of activities whose results have not been read
+	hasWrappers bool              // a program's interceptor has wrapped one of these futures
 }
 
 // step is an activity or a child workflow. Nested scopes share it.
@@ -46,12 +48,12 @@ type step struct {
 	future workflow.Future // as the function has got it
 	call   *activityCall   // nil for a child
 
-	hidesEnd    bool      // of an activity: after a cancellation, it may run on although the future is ready
-	scheduled   time.Time // of such an activity
-	wasCanceled *bool     // of such an activity, once the future is ready
+	hidesEnd    bool      // a canceled activity may keep running although its future is ready
+	scheduled   time.Time // set if hidesEnd is true
+	wasCanceled *bool     // set if hidesEnd is true, once the future is ready
 
-	child     workflow.Context // that of a child; nil for an activity
-	isBounded bool             // of a child: the user has not set WaitForCancellation
+	child     workflow.Context // the child workflow's context; nil for an activity
+	isBounded bool             // the step is a child workflow without WaitForCancellation
 
 	hadGrace bool // a release has waited cancelGrace for it, and no other does
 }
@@ -138,8 +140,8 @@ func (in *inside) noteUnread(s *step) {
 	}
 }
 
-// abandonedChild is a child workflow with the close policy abandon. It outlives the error of a workflow, and so that
-// of a function.
+// abandonedChild is a child workflow with the close policy abandon. Such a child survives the failure of its parent, so
+// an error of a hold's function does not cancel it either.
 type abandonedChild struct {
 	future  workflow.Future
 	follows workflow.Context // it is canceled with this context

@@ -21,9 +21,9 @@ func (n *nestedHolds) remove(s *scope) {
 	n.open = slices.DeleteFunc(n.open, func(other *scope) bool { return other == s })
 }
 
-// areAwaited is called where version 0.7 would release the outer hold. It records a version only if that makes a
-// difference, so that all other runs can move between the two. As in scope.chooseRules, each workflow task has its own
-// change id, until one has recorded it.
+// areAwaited reports whether the release of the outer hold has to wait for open nested holds, which version 0.7 did
+// not do. It calls GetVersion only if there are any, so that all other runs can move between old and new workers. As
+// in scope.chooseRules, each workflow task has its own change id, until a marker is recorded.
 func (n *nestedHolds) areAwaited(ctx workflow.Context, run *workflowInbound) bool {
 	if len(n.open) == 0 || run == nil {
 		return false

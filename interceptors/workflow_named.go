@@ -15,9 +15,12 @@ import (
 // that the worker chooses instead of the workflow.
 //
 // Each call adds a lock. Child workflows do not inherit it. An activity that waits for a lock uses no slot and none
-// of its start-to-close timeout. Waiters get the lock by Temporal's priority, across all workers. Within a
-// priority, workers roughly take turns, and each serves its oldest waiter first. If an activity loses a lock, for
-// example in a long Redis outage, its context is canceled and Temporal retries it.
+// of its start-to-close timeout. Waiters get the lock by Temporal's priority, across all workers. Within a priority,
+// workers roughly take turns, and each serves its oldest waiter first. If an activity loses a lock, for example in a
+// long Redis outage, its context is canceled and Temporal retries it.
+//
+// A local activity on the returned context fails with the error type [PolicyInvalid]. If the workflow's worker lacks
+// the plugin, WithLock only logs a warning, and the activities run without the lock.
 //
 // The name has 1 to [MaxNameBytes] bytes of UTF-8; otherwise the activity's future has an error of the type
 // [PolicyInvalid]. Names are visible in history and in Redis, whatever the data converter.
@@ -32,14 +35,14 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 //
 //	ctx = interceptors.WithLimit(ctx, "anthropic", 20)
 //
-// Each holds one of n permits, which is a lock in all other respects (see [WithLock]). It takes its locks first,
-// and holds no permit while it waits for a lock or another limit. Each call adds a limit, or replaces the one with
-// the same name.
+// Each activity holds one of n permits, which is a lock in all other respects (see [WithLock]). An activity takes its
+// locks first, and holds no permit while it waits for a lock or another limit. Each call adds a limit, or replaces
+// the one with the same name.
 //
 // If some calls pass 10 and others pass 20, the former use only permits 1 to 10. So up to 20 activities run until
 // the last call with 20 has finished. `temporal-redis limits set` changes a limit for all calls.
 //
-// For a limit with a fixed name, such as that of a model provider, prefer a task queue of its own with
+// For a limit with a fixed name, such as a model provider's, prefer a task queue of its own with
 // worker.Options.QueueLimits: waiting then costs no requests to Temporal.
 //
 // If the name is invalid or n is less than 1, the activity's future has an error of the type [PolicyInvalid].

@@ -14,8 +14,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 )
 
-// This file and workflow_holdinside.go are the workflow's side of a hold, and activity_holdkeeper.go is that of the activities. Histories
-// depend on the order of the commands here, and on which calls are rejected.
+// This file and workflow_holdinside.go are the workflow's side of a hold, and activity_holdkeeper.go is the activities'
+// side. Histories depend on the order of the commands here, and on which calls are rejected.
 
 // RunLocked runs fn while the workflow holds the lock with this name, for seconds or for weeks:
 //
@@ -26,22 +26,28 @@ import (
 // It is the lock of [WithLock], and the workflow waits for it in the same line. The lock survives deploys, dead workers
 // and outages of Redis. If the workflow closes without a release, a waiter frees the lock within 90 s.
 //
-// fn sees what it would see without the lock. If it returns nil, the release waits for its open activities. If it
-// returns an error, its context is canceled, and the release waits for its activities and child workflows, except
-// for abandoned children. What was canceled gets a minute at most, and workers cancel its code even without
-// heartbeats. Set WaitForCancellation to wait without that bound. Nested holds in other coroutines get a minute
-// beyond their activities.
+// RunLocked does not change the options or the futures of fn's activities. When fn returns:
+//   - After nil, the lock is released once the activities that fn started have finished. The release does not wait for
+//     child workflows.
+//   - After an error, fn's context is canceled. The lock is released once fn's activities and child workflows have
+//     finished, except for children with the close policy abandon.
+//   - The release waits at most a minute for a canceled activity or child, and the worker cancels such an activity even
+//     if it sends no heartbeats. With WaitForCancellation, the release waits without that limit.
 //
-// A new activity inside waits for the canceled ones before its code starts, until a minute after their cancellation at
-// most. So a compensation does not overtake the step that it undoes.
+// If fn fails while another coroutine is inside a nested RunLocked or RunLimited, the release waits for that call's
+// activities, and then up to a minute for the call to return.
+//
+// If fn cancels an activity and then starts another, the code of the new activity waits until the canceled one has
+// finished, but at most until a minute after the cancellation. So a compensation does not overtake the step that it
+// undoes.
 //
 // The release takes further workflow tasks, in which signals can arrive. So do not continue as new in fn: return,
 // then drain the signals, and then continue as new.
 //
-// RunLocked returns the error of fn, or a CanceledError if ctx is canceled during the wait. If the lock was lost,
-// the next activity inside fails with the error type [LeaseLost] and is not retried, and RunLocked returns that type.
-// Child workflows and local activities are not checked. An invalid name is an error of the type [PolicyInvalid], and so
-// is one that ctx holds already.
+// RunLocked returns the error of fn, or a CanceledError if ctx is canceled during the wait. If the lock was lost, the
+// next activity inside fails with the error type [LeaseLost] and is not retried, and RunLocked returns that type. Child
+// workflows and local activities are not checked. An invalid name is an error of the type [PolicyInvalid], and so is
+// the name of a lock that ctx holds already.
 //
 // Each call adds two or three activities to history, on the workflow's task queue, which needs an activity worker and
 // must have no queue limit. So use workflow.GetVersion to add a call to running workflows. On a worker without the
@@ -54,8 +60,9 @@ func RunLocked(ctx workflow.Context, name string, fn func(workflow.Context) erro
 }
 
 // RunLimited runs fn while the workflow holds one of the n permits of a limit, which it shares with [WithLimit]. It
-// works like [RunLocked], except that a lost permit fails nothing. It is taken again only after a reset of the workflow.
-// New activities wait for canceled ones only once the context of fn is canceled.
+// works like [RunLocked], with two differences. If the permit is lost, fn continues without it, so more than n may run;
+// only a reset of the workflow acquires it again. And a new activity waits for canceled activities only if fn's whole
+// context has been canceled.
 func RunLimited(ctx workflow.Context, name string, n int, fn func(workflow.Context) error) error {
 	if err := validateLimit("RunLimited", limit{Name: name, Permits: n}); err != nil {
 		return invalidCall(err)
@@ -84,7 +91,7 @@ func runHolding(ctx workflow.Context, ref holdRef, fn func(workflow.Context) err
 	return errorAfterRelease(err, s.release(ctx))
 }
 
-// nextHoldNumber counts a hold of the run.
+// nextHoldNumber returns the number of a new hold, which is unique within the run.
 //
 //workflowcheck:ignore
 func (i *workflowInbound) nextHoldNumber(ctx workflow.Context) string {
@@ -99,14 +106,16 @@ func (i *workflowInbound) nextHoldNumber(ctx workflow.Context) string {
 	return strconv.Itoa(i.holds)
 }
 
-// rulesChange is the prefix of the change ids with which a run leaves the rules of version 0.6.
+// rulesChange is the prefix of the GetVersion change ids that switch a run from the hold behavior of version 0.6 to the
+// current one.
 const rulesChange = "temporal-redis-hold-"
 
-// chooseRules sets hasFirstRules if a worker of version 0.6 has started the hold. Any workflow task may have been such
-// a worker's, so each has its own change id, until one has recorded the present rules for the rest of the run.
+// chooseRules uses GetVersion to find out whether a worker of version 0.6 started this hold; if so, the hold keeps the
+// behavior of 0.6. A run can move between old and new workers at any workflow task, so the change id includes the
+// history length. Once a marker is recorded, all later holds of the run use the current behavior.
 //
-// A worker of 0.6 ignores that marker. It would continue by its own rules, and write a history that no version can
-// replay. So the activity that acquires gets the id that is returned here, for which that worker fails the task.
+// A 0.6 worker would ignore the marker, and write a history that no version can replay. To prevent that, the caller
+// gives the returned id to the acquiring activity. A 0.6 worker expects another id, and so fails the workflow task.
 func (s *scope) chooseRules(ctx workflow.Context) (activityID string) {
 	if inTestEnvironment(ctx) || (s.run != nil && s.run.hasLeftFirstRules) {
 		return ""
@@ -202,8 +211,8 @@ func (s *scope) outermostOrdered() (ordered *scope) {
 	return ordered
 }
 
-// scopeAround returns the scope that an activity is inside. The SDK's own last as long as their session, which may be
-// longer.
+// scopeAround returns the scope that an activity is inside. It returns nil for the SDK's session activities, because
+// they run as long as their session, which may outlast the hold.
 func scopeAround(ctx workflow.Context, activityType string) *scope {
 	if isOfSession(activityType) {
 		return nil
@@ -216,7 +225,7 @@ func scopeAround(ctx workflow.Context, activityType string) *scope {
 func (s *scope) acquire(ctx workflow.Context) error {
 	options := s.ownOptions(ctx)
 	options.ActivityID = s.chooseRules(ctx)
-	options.Priority = temporal.Priority{} // that of the workflow
+	options.Priority = temporal.Priority{} // inherit the workflow's priority
 	own, cancel := s.ownContext(ctx, options)
 	own = workflow.WithValue(own, ownHoldKey, s.ref)
 	own = workflow.WithValue(own, aroundKey, s.outer.holds(ctx))

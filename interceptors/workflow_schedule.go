@@ -13,7 +13,8 @@ type workflowOutbound struct {
 	in *workflowInbound
 }
 
-// HasLastCompletionResult also responds to runOf. Any call without a command would do, and this one is rare.
+// HasLastCompletionResult also lets runOf find the run's interceptor, through a pointer in the context. Any
+// outbound call that adds no command would do for that, and workflows rarely use this one.
 func (o *workflowOutbound) HasLastCompletionResult(ctx workflow.Context) bool {
 	if run, isAsked := ctx.Value(runKey).(**workflowInbound); isAsked {
 		*run = o.in

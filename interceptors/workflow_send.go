@@ -17,7 +17,7 @@ type sender struct {
 	run *workflowInbound
 }
 
-// passage is in the context of a call on its way through the program's interceptors.
+// passage is a context value that identifies an activity call while it passes through the program's interceptors.
 type passage struct {
 	call   *activityCall
 	sentAs string // the activity's type, once the call has passed the sender

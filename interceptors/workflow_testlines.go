@@ -30,8 +30,8 @@ func (w *testWaiter) untilWoken(ctx workflow.Context) workflow.Context {
 	return ctx
 }
 
-// sleep waits until the next attempt: for the delay if the waiter is first, and else until it is. wakeable is from
-// untilWoken.
+// sleep waits until the next attempt: the first waiter of a line sleeps for delay, and the others until they are
+// first. wakeable is from untilWoken.
 func (w *testWaiter) sleep(ctx, wakeable workflow.Context, delay time.Duration) error {
 	// Timers take real time too. The long ones matter only if the workflow of the first waiter closes.
 	for long := max(delay, time.Hour); !w.isFirst() && ctx.Err() == nil; long *= 2 {
@@ -67,7 +67,7 @@ func (w *testWaiter) leave() (wasFirst bool) {
 	return wasFirst
 }
 
-// first returns the first waiter for the same lock or limit as that of a hold, or nil.
+// first returns the first waiter for the lock or limit that like names, or nil.
 func (l *testLines) first(like *holdRef) *testWaiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,7 +79,7 @@ func (l *testLines) first(like *holdRef) *testWaiter {
 	return nil
 }
 
-// wakeFirst makes the first waiter for the same lock or limit as that of a hold try again.
+// wakeFirst makes the first waiter for a hold's lock or limit try again.
 //
 //workflowcheck:ignore
 func (l *testLines) wakeFirst(like *holdRef) {

@@ -20,10 +20,10 @@ const (
 	namedKey
 	scopeKey    // inside RunLocked and RunLimited
 	ownHoldKey  // in the context of the activities that acquire and release their holds
-	aroundKey   // in that of the activity that acquires a nested hold
-	canceledKey // in that of the activity that waits for canceled ones
+	aroundKey   // in the context of the activity that acquires a nested hold
+	canceledKey // in the context of the activity that waits for canceled activities
 	runKey      // see runOf
-	passageKey  // in that of a call that the program's interceptors get
+	passageKey  // in the context that the program's interceptors get for a call
 )
 
 // WithConfig gives the config of ref to the activities that are scheduled with the returned
@@ -42,10 +42,12 @@ func WithTask(ctx workflow.Context, taskID string) workflow.Context {
 	return withSetting(ctx, taskKey, excerpt.Of(taskID, MaxTaskBytes))
 }
 
-// WithPolicy overrides the policy of the activities scheduled with the returned
-// context. Fields left at Default keep the worker's policy. A later call
-// replaces p as a whole. The worker logs once if that drops a lock by omission.
-// In ExecuteActivity of an interceptor, fields left at Default keep the call's policy.
+// WithPolicy overrides the policy of the activities scheduled with the returned context. Fields left at Default keep
+// the worker's policy.
+//
+// A second WithPolicy replaces the first; the two are not merged. So if the first set Lock to On, the second has to
+// repeat that. The worker warns once if the second leaves Lock at Default. The exception is a call from a workflow
+// interceptor's ExecuteActivity: there, fields left at Default keep what the workflow has set.
 func WithPolicy(ctx workflow.Context, p Policy) workflow.Context {
 	if p.Lock == On {
 		warnWithoutPlugin(ctx, "critical activities run without a lock")

@@ -15,8 +15,8 @@ var (
 	// ErrNotAcquired is returned by Acquire if someone else held the resource for the whole wait. AcquireAll also
 	// returns it if one lease was lost while it waited for the others. Try again later.
 	ErrNotAcquired = errors.New("lock not acquired")
-	// ErrLost is the cause of a lease's context if the lease ended before its release. Someone else may hold the
-	// resource now.
+	// ErrLost reports that a lease ended before its release. The lease's context is then canceled with a cause
+	// that wraps ErrLost: test it with errors.Is. Someone else may hold the resource now.
 	ErrLost = errors.New("lease lost")
 	// ErrNotHeld is returned by Release and Renew if the lease was already lost.
 	ErrNotHeld = errors.New("lease not held")
@@ -39,7 +39,7 @@ var (
 // scriptCommands are the commands of hold.lua and of redislock's scripts.
 var scriptCommands = append([]string{"DEL", "GET", "GETRANGE", "PEXPIRE", "SET"}, multiKeyCommands()...)
 
-// multiKeyCommands returns what redislock also needs since version 0.10, which added ObtainMulti.
+// multiKeyCommands returns the commands that redislock also needs since version 0.10, which added ObtainMulti.
 func multiKeyCommands() []string {
 	type multiObtainer interface {
 		ObtainMulti(context.Context, []string, time.Duration, *redislock.Options) (*redislock.Lock, error)

@@ -16,8 +16,8 @@ type lockKeys struct {
 	reserved     string // string: the highest permit number that a waiter has reserved, and the waiter's name
 }
 
-// spaceOf returns the key space of task queue limits if taskQueue is set, and otherwise that of locks and named
-// limits.
+// spaceOf returns the key space of task queue limits if taskQueue is set, and otherwise the key space of locks
+// and named limits.
 func spaceOf(space keys.Space, taskQueue bool) keys.Space {
 	if taskQueue {
 		return space.TaskQueues()

@@ -19,7 +19,7 @@ type Lease struct {
 	manager    *Manager
 	resource   string
 	permit     int  // noPermit for a lock
-	permits    int  // of the limit
+	permits    int  // the size of the limit; 0 for a lock
 	highest    int  // see WithHighestPlace
 	taskQueue  bool // see ForTaskQueue
 	owner      Owner
@@ -82,9 +82,9 @@ func (l *Lease) Follows(earlier *Lease) bool {
 	return earlier != nil && earlier.resource == l.resource && l.lock.follows(earlier.lock)
 }
 
-// Context returns a context that is canceled when the lease ends. Its cause (see [context.Cause]) is [ErrLost] if the
-// lease ended before its release, and otherwise [context.Canceled]. It does not depend on the context of Acquire and
-// has none of its values; see Bind.
+// Context returns a context that is canceled when the lease ends. Its cause (see [context.Cause]) wraps [ErrLost] if
+// the lease ended before its release, and otherwise wraps [context.Canceled]. It does not depend on the context of
+// Acquire and has none of its values; see Bind.
 func (l *Lease) Context() context.Context { return l.ctx }
 
 // Bind returns a copy of ctx that is also canceled when the lease ends, with the same cause. Call the returned
@@ -155,8 +155,8 @@ func (l *Lease) Renew(ctx context.Context) error {
 	return err
 }
 
-// start starts the lease's task of the Manager and its checks. It also arranges for the lease to end as soon as the
-// Manager closes.
+// start registers the lease as work that Manager.Close waits for, and schedules its first check. It also arranges for
+// the lease to end as soon as the Manager closes.
 func (l *Lease) start() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -247,7 +247,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 	l.loseIfExpired()
 	wasHeld := l.finish(errReleased)
 	if !wasHeld {
-		// Only the text of the cause: the error must not match ErrLost.
+		// Include only the text of the cause: the error must not match ErrLost.
 		return fmt.Errorf("locking: release: %w: %s", ErrNotHeld, context.Cause(l.ctx).Error())
 	}
 	defer l.manager.tasks.Done() // see finish

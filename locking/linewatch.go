@@ -10,12 +10,13 @@ import (
 // checkLineEvery is the interval of lineWatch.check.
 const checkLineEvery = 100 * time.Millisecond
 
-// lineWatch reports that an acquisition waits behind others of its process, so that its activity does not time out. Only while
-// those get no grants does it also report a call to Redis, which may hang. The zero value is stopped.
+// lineWatch keeps an activity from timing out while its Acquire is queued behind other Acquire calls of this process.
+// It reports that wait to the activity through package outage. While the calls ahead get no grants, Redis may be
+// hanging, so lineWatch then also reports a Redis call in progress. The zero value is a stopped watch.
 type lineWatch struct {
-	grants   uint64 // of the line, at the last check
-	endLine  func() // nil if it is stopped
-	endStall func() // nil unless a call is reported
+	grants   uint64 // how many grants the queue had got at the last check
+	endLine  func() // ends the reported wait; nil if the watch is stopped
+	endStall func() // ends the reported Redis call; nil if there is none
 }
 
 func watchLine(ctx context.Context, grants uint64) lineWatch {
@@ -41,7 +42,8 @@ func (w *lineWatch) noteProgress() {
 	}
 }
 
-// stop ends the watch. After a refusal, the acquisition waits for a holder, and not for Redis.
+// stop ends the watch. Call it after a refusal too, because the acquisition then waits for a holder, and not for
+// Redis.
 func (w *lineWatch) stop() {
 	w.noteProgress()
 	if !w.isStopped() {

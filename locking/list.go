@@ -25,7 +25,7 @@ type Held struct {
 	// Holder is Options.Holder of the process that holds it; empty for locks of other programs. It is "workflow" if
 	// RunID is set.
 	Holder string
-	// Age is the time since it was granted: the clock of this machine minus that of the holder.
+	// Age is the time since it was granted: the clock of this machine minus the holder's clock at the grant.
 	Age time.Duration
 	// TTL is the time until it expires unless it is renewed.
 	TTL time.Duration
@@ -119,12 +119,13 @@ func (l *listing) scan(ctx context.Context) ([]Held, error) {
 		return held, err
 	}
 	if current, err := newListing(l.quorum, l.space, l.query).read(ctx, scan.namesToReadAgain(held)); err == nil {
-		held = current // otherwise the first result stands: an unresponsive master may have used up the caller's deadline
+		// After an error the first result stands, because an unresponsive master may have used up the caller's deadline.
+		held = current
 	}
 	return held, nil
 }
 
-// read returns those of the named locks and permits that are held.
+// read returns the locks and permits among names that are held.
 func (l *listing) read(ctx context.Context, names locklist.Names) ([]Held, error) {
 	return l.collect(ctx, func(master int) (locklist.Names, error) {
 		return l.heldAmong(ctx, l.quorum.masters[master].client, names)

@@ -94,7 +94,8 @@ func (s *keyScan) names() locklist.Names {
 	return maps.Clone(s.found)
 }
 
-// namesToReadAgain returns the names that were found, and the other permits of their limits. held has the sizes of those.
+// namesToReadAgain returns the names that were found, and the other permits of their limits. It takes the sizes of the
+// limits from held.
 //
 // During a long scan, the holders of a busy limit move from permit to permit, and the masters finish at different
 // times. Without a second read, a limit with half of its permits in use would be listed with a quarter.

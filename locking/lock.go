@@ -70,7 +70,7 @@ type claim struct {
 
 // search asks a master to return free permits if the requested one is taken. The zero value does not.
 type search struct {
-	permits   int    // of the limit
+	permits   int    // the size of the limit
 	highest   int    // see WithHighestPlace
 	woken     bool   // the caller was woken by a release, so it may take reserved permits
 	reserveAs string // if not empty, reserve the permits under this name until one is granted; see grant.lua
@@ -95,7 +95,7 @@ var (
 
 // refusal explains why one master, or the quorum, did not grant a lock. It matches errHeld.
 type refusal struct {
-	token    string        // of the holder, in the refusal of one master
+	token    string        // the holder's token; set only in the refusal of a single master
 	holder   holder        // who holds the lock; for a limit, who has held a permit longest; zero if unknown
 	free     []int         // other permits of the limit that are free
 	grantsIn time.Duration // the rest of the quarantine, if that is the reason; else 0

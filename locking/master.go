@@ -144,7 +144,7 @@ func (m *master) popOwn(ctx context.Context, w waiter, atMost time.Duration) (pe
 	return 0, redis.Nil
 }
 
-// pop is popOwn for one wake-up. It returns errPassedOn if a more urgent process has taken it.
+// pop waits for one wake-up, and returns its permit. It returns errPassedOn if a more urgent process has taken it.
 func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permit int, err error) {
 	if m.waiting == nil || w.onlyPermit != noPermit { // the wake-ups of a limit are for waiters that take any permit
 		return 0, errCannotBlock

@@ -72,7 +72,7 @@ type vote struct {
 	fence    uint64
 	previous string   // the lock that was granted before, "" if unknown
 	taken    []int    // the other permits that are taken, if the request counted them
-	process  *process // that granted it
+	process  *process // the Redis process that granted the lock
 }
 
 // obtain requests the lock, or requests it again with the same token. It returns a *refusal if someone else holds

@@ -19,8 +19,8 @@ const DefaultWait = 10 * time.Second
 
 // Options configure a [Manager]. The zero value works.
 type Options struct {
-	// Namespace is the prefix of every key. Managers exclude each other only if they have the
-	// same one. Defaults to "temporal-redis", which is not the plugin's "temporal-redis:<Temporal namespace>".
+	// Namespace is the prefix of every key. Managers share their locks only if they have the same one. REDIS_NAMESPACE is
+	// not read. Defaults to "temporal-redis", which is not the plugin's "temporal-redis:<Temporal namespace>".
 	Namespace string
 	// TTL is how long Redis keeps a lock that its holder does not renew, in whole milliseconds
 	// and at least 1 s. Defaults to 30 s.

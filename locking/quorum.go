@@ -2,7 +2,7 @@ package locking
 
 import (
 	"context"
-	_ "embed" // of the script
+	_ "embed" // for the Lua script
 	"errors"
 	"hash/fnv"
 	"slices"

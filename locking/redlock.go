@@ -84,8 +84,8 @@ func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
 	if err := r.err(); err != nil {
 		return err
 	}
-	// Only a valid lease is restored. To the method follows, a new grant to a lost lease would look like another
-	// holder.
+	// Only a valid lease is restored. If a lost lease were granted again, Lease.Follows would mistake that grant for
+	// another holder's.
 	if len(l.masters) > 1 {
 		l.restore(ctx, ttl, answered)
 	}
@@ -133,7 +133,8 @@ func (l *quorumLock) releaseAtHome(ctx context.Context, home *masterLock) error 
 	return err
 }
 
-// follows compares the votes for both locks. A grant to another holder in between would have changed a majority.
+// follows reports whether nobody else got the lock between earlier and l, by comparing the masters' votes for both.
+// A grant to another holder in between would have changed a majority.
 func (l *quorumLock) follows(earlier heldLock) bool {
 	before, ok := earlier.(*quorumLock)
 	if !ok || len(before.masters) != len(l.masters) {

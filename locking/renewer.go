@@ -17,8 +17,8 @@ const (
 	spareFor = 3 * retryEvery
 	// spareIdle is how long the spare client trusts a connection after its last use.
 	spareIdle = 250 * time.Millisecond
-	// sparePool is the largest size of its pool, which is a quarter of the client's. It is small, so that a slow Redis
-	// gets few more connections.
+	// sparePool is the largest pool size of the spare client, which otherwise gets a quarter of the main client's pool
+	// size. It is small, so that a slow Redis gets few more connections.
 	sparePool = 8
 )
 
@@ -28,7 +28,7 @@ const (
 type renewer struct {
 	client   redis.UniversalClient
 	spare    redis.UniversalClient     // nil if client cannot be copied
-	failedAt atomic.Pointer[time.Time] // of client; nil once the spare has failed too
+	failedAt atomic.Pointer[time.Time] // when client last failed; nil once the spare has failed too
 }
 
 func newRenewer(client redis.UniversalClient) *renewer {

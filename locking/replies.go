@@ -12,8 +12,8 @@ type replies struct {
 	masters     int
 	confirmed   int
 	refused     int        // masters that gave no vote, or do not have the lock
-	quarantined int        // those of them that are in quarantine
-	refusals    []*refusal // the reasons of those that gave no vote
+	quarantined int        // how many of the refusing masters are in quarantine
+	refusals    []*refusal // why masters gave no vote
 	failed      int
 	worst       error // the most important error of the failed masters
 }
@@ -73,7 +73,7 @@ func (r *replies) err() error {
 func (r *replies) refusal() *refusal {
 	someGranted := r.confirmed > 0
 	if grantsIn := r.untilMajorityMayVote(); grantsIn > 0 {
-		return &refusal{split: someGranted, grantsIn: grantsIn} // without a holder, who may be just another waiter
+		return &refusal{split: someGranted, grantsIn: grantsIn} // names no holder, since that may be just another waiter
 	}
 	combined := &refusal{split: someGranted || !r.hasMajorityHolder(), free: r.freePermits()}
 	for _, one := range r.refusals {

@@ -102,7 +102,7 @@ func WithWaitCallback(fn func(Waiting)) Option {
 	return func(r *request) { r.onWait = fn }
 }
 
-// WithDeadline ends the lease at t, with cause [ErrLost]. The wait ends at t, too. Defaults to no
+// WithDeadline ends the lease at t, with a cause that wraps [ErrLost]. The wait ends at t, too. Defaults to no
 // deadline.
 func WithDeadline(t time.Time) Option {
 	return func(r *request) { r.deadline = t }
@@ -116,7 +116,7 @@ type request struct {
 	wait     time.Duration
 	onWait   func(Waiting)
 	deadline time.Time // zero: none
-	err      error     // of an option that got a bad argument
+	err      error     // set by an option that got an invalid argument
 }
 
 // noPermit is the permit number of a plain lock. The permits of a limit are numbered from 1.
@@ -125,7 +125,7 @@ const noPermit = 0
 // target is what an Acquire asks for: a lock, any permit of a limit, or one specific permit of a limit.
 type target struct {
 	resource   string
-	permits    int  // of the limit; 0 for a lock
+	permits    int  // the size of the limit; 0 for a lock
 	onlyPermit int  // see Again; noPermit if any permit will do, and for a lock
 	highest    int  // see WithHighestPlace; 0 without it
 	taskQueue  bool // see ForTaskQueue

@@ -18,8 +18,9 @@ import (
 // process removes its entry after a grant, and otherwise the entry expires after 1.5 s. These processes block:
 //
 //   - The first two.
-//   - The first four, if the list has changed in the last 1.5 s. Whoever checks in next fills a vacancy, however young,
-//     so the last two positions are only for older processes to replace that entry.
+//   - The first four, if the list has changed in the last 1.5 s. The next process that checks in fills a vacancy,
+//     however briefly it has waited. So positions five and six do not block: they give older processes time to replace
+//     such an entry.
 //   - After such a change, also those that started to wait at most 1 s after the second. At 100 grants a second, those
 //     are about 100 processes: enough until the sleepers check in again.
 //
@@ -32,8 +33,8 @@ import (
 // The lists are advisory: after any error, a process blocks, and keeps its wake-up.
 
 const (
-	// maxUnordered is the number of waiting processes up to which all of them block. So few sleepers would leave a free
-	// lock unnoticed for too long.
+	// maxUnordered is the number of waiting processes up to which all of them block. If so few processes slept instead, a
+	// free lock would go unnoticed for too long.
 	maxUnordered = 10
 	// longWait is the wait after which a process checks in at the waiter list. Shorter waits cost no command.
 	longWait = time.Second
@@ -47,7 +48,8 @@ const (
 	// activity at the front of its line.
 	seniorityTTL = 20 * time.Second
 	// A process keeps its wake-ups once it has passed on maxPasses of them, and has waited for maxYield. Urgent waiters
-	// could otherwise starve it. A count alone would suspend priorities for short activities, and a time for long ones.
+	// could otherwise starve it. A count alone would suspend priorities for short activities, and a time alone would
+	// suspend them for long ones.
 	maxPasses = 10
 	maxYield  = 30 * time.Second
 )
@@ -112,21 +114,23 @@ func (s *seniority) passCounter() *atomic.Int32 {
 	return &s.passes
 }
 
-// noteRefusal notes the grants to earlier versions that a refusal reports.
+// noteRefusal records when a process of a version before 0.9.0 last got the lock, if a refusal reports that; see
+// legacyTTL.
 func (s *seniority) noteRefusal(r *refusal) {
 	if at := time.UnixMicro(r.legacyAt); time.Since(at).Abs() < legacyTTL && at.After(s.legacyAt) {
 		s.legacyAt = at
 	}
 }
 
-// reset starts over after a grant.
+// reset forgets how long the process has waited, and removes it from the waiter list. It is called after a grant.
 func (s *seniority) reset(m masters, w waiter) {
 	s.leaveList(m, w)
 	s.passes.Store(0)
 	s.yieldsSince = time.Time{}
 }
 
-// suspend is for a wait that has ended without a grant. The process keeps its seniority, but nobody makes way for it.
+// suspend removes an urgent process from the waiter list when its wait has ended without a grant, so that nobody makes
+// way for it. The process keeps its seniority for its next wait.
 func (s *seniority) suspend(m masters, w waiter) {
 	if since := s.since; s.entry.urgency > urgency.Default {
 		s.leaveList(m, w)

@@ -21,10 +21,11 @@ const (
 const historyTTL = time.Hour
 
 // holdTTL is how long a master keeps a hold after its grant or its last check. It only removes holds that nobody
-// wants any more: a waiter frees that of a closed workflow much sooner.
+// wants any more: a waiter frees the hold of a closed workflow much sooner.
 const holdTTL = 90 * 24 * time.Hour
 
-// endedClaimTTL is how long a master remembers the release of a hold. One that is repeated later reports a loss.
+// endedClaimTTL is how long a master remembers the release of a hold. A release that is repeated after that time
+// reports the hold as lost.
 const endedClaimTTL = 24 * time.Hour
 
 // WithTTL sets the lease's TTL, in whole milliseconds and at least 1 s. A TTL other than

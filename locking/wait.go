@@ -24,7 +24,8 @@ const (
 	// maxBlockedWaiters limits the waiters of one process that block on a master, since each takes a connection. The
 	// others poll. With a small pool the limit is twice the pool's size, because its Redis may allow few connections.
 	maxBlockedWaiters = 64
-	// maxQuickPollers limits how many of those others pause for only pollEvery at a time. The rest poll every maxBlock.
+	// maxQuickPollers limits how many of the waiters beyond maxBlockedWaiters pause for only pollEvery at a time. The
+	// rest poll every maxBlock.
 	maxQuickPollers = 16
 	// waitingConnLifetime is how long a connection is used for new waits. Without that limit, the client would keep its
 	// connections to a master that became a replica.

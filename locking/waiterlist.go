@@ -2,7 +2,7 @@ package locking
 
 import (
 	"context"
-	_ "embed" // of the script
+	_ "embed" // for the Lua script
 	"errors"
 	"fmt"
 	"strings"
@@ -38,7 +38,7 @@ type listEntry struct {
 type checkInReply struct {
 	entry       listEntry
 	isNear      bool // few processes have waited longer
-	processes   int  // that have checked in lately
+	processes   int  // how many processes have checked in lately
 	longestWait time.Duration
 }
 
@@ -47,7 +47,7 @@ var errNotListed = errors.New("not in the waiter list")
 
 // The number of a list is the number of permits that its waiters pass. Unless they have the default urgency, it is
 // preceded by urgencyOffset plus their level: 520000000004 is the list of level 2 for a limit of 4. Version 0.9.0 takes
-// such a list for that of another limit, and leaves it alone. A group other than 0 precedes all that.
+// such a list for the list of another limit, and leaves it alone. A group other than 0 precedes all that.
 const (
 	urgencyOffset = 50
 	urgencyFactor = 10_000_000_000 // above any number of permits

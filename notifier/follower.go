@@ -33,8 +33,8 @@ type mail struct {
 	messages []*redis.Message
 	mustRead bool    // messages may be missing, or a subscription needs the log
 	cutOff   bool    // messages may have been lost: the connection broke, too many came, or a read failed
-	answer   *answer // the last one of the status source; may be nil
-	check    *answer // the last one that is only about the newest run; may be nil
+	answer   *answer // the status source's last answer; may be nil
+	check    *answer // the last answer to checkNewestRun; may be nil
 
 	subscribed bool  // Redis has confirmed the subscription
 	lost       error // why it is not subscribed any more

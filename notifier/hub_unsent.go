@@ -2,7 +2,8 @@ package notifier
 
 import "slices"
 
-// unsentStart returns the last start of a workflow id that the hub's process has published, but not sent yet.
+// unsentStart returns the newest start event of a workflow id that is still in the queue of this process's
+// publisher, and so is missing from the log.
 func (h *Hub) unsentStart(workflowID string) sighting {
 	if h.publisher == nil {
 		return sighting{}

@@ -8,15 +8,18 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A stream is no workflow, but SubscribeAll of every release needs the index to find one whose messages it has missed. So a
-// stream is in the set of active workflows, where releases up to 0.12 have it. In the set of ended ones, it would displace
-// workflows from what those releases read. Its score has a fraction, by which lists skip it.
+// This file lists the streams of package compozy in the index of workflows. A stream is not a workflow, but
+// SubscribeAll needs the index to find a stream whose messages it has missed.
+//
+// Streams are in the set of active workflows, where releases up to 0.12 expect them. Those releases read only the
+// newest part of the set of ended workflows, so streams would displace real workflows there. A stream's score ends in
+// .5, by which lists of workflows recognize and skip it.
 
 // streamsBehind is by how much the score of a stream lies in the past, so that new workflows rank above it.
 const streamsBehind = 15 * time.Minute
 
-// listStreams adds streams to the index. It skips the ids that are listed as workflows, since an append cannot always
-// tell, for example if its reply is lost.
+// listStreams adds streams to the index. It skips the ids that are listed as workflows, because the caller can
+// mistake a workflow for a stream, for example if the reply to an append was lost.
 func (l *eventLog) listStreams(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
@@ -26,7 +29,7 @@ func (l *eventLog) listStreams(ctx context.Context, ids []string) error {
 	if err != nil {
 		return err
 	}
-	add := redis.ZAddArgs{GT: true} // a workflow may be listed meanwhile
+	add := redis.ZAddArgs{GT: true} // GT keeps the higher score if the id was just listed as a workflow
 	for i, id := range ids {
 		if listed[i] == 0 || isScoreOfStream(listed[i]) {
 			add.Members = append(add.Members, redis.Z{Score: score, Member: id})
@@ -40,7 +43,7 @@ func (l *eventLog) listStreams(ctx context.Context, ids []string) error {
 
 func isScoreOfStream(score float64) bool { return score != math.Floor(score) }
 
-// workflowsOf returns the ids of the members that are no streams.
+// workflowsOf returns the ids of the members that are not streams.
 func workflowsOf(members []redis.Z) []string {
 	ids := make([]string, 0, len(members))
 	for _, member := range members {

@@ -7,7 +7,8 @@ import (
 	"github.com/compozy/temporal-redis/notifier/internal/reclaim"
 )
 
-// newMemoryGuard connects the cleanup to the logs of a sink. For a sink other than Redis, the guard admits everything.
+// newMemoryGuard returns the guard that keeps the sink's event logs from filling Redis. For a sink other than Redis,
+// the guard admits everything.
 func newMemoryGuard(s sink, tel *telemetry.Telemetry) *reclaim.Guard {
 	log, isRedis := s.(*eventLog)
 	if !isRedis {

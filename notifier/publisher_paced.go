@@ -54,7 +54,7 @@ func (p *PacedPublisher) Publish(ev Event) error {
 		p.beginInterval(key, now)
 		return p.next.Publish(ev)
 	}
-	// next sees the event too late to return an error to the caller.
+	// Validate the event now: next gets it only after Publish has returned, too late to report an error.
 	if checks, ok := p.next.(interface{ checkEvent(ev *Event) error }); ok {
 		if err := checks.checkEvent(&ev); err != nil {
 			return err

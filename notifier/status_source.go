@@ -39,13 +39,14 @@ const OriginSource = "temporal"
 // WithStatusSource makes the subscription query source when the workflow has had no event for
 // [SubscriberOptions.StatusEvery], six times less often while events come, and during an outage of Redis.
 //
-// [Hub.Subscribe] also queries source once in the background, since the log may lack a run that has just started. The end of
-// the workflow waits for that answer, until 5 s after the call at most.
+// [Hub.Subscribe] also queries source once in the background, since the log may lack a run that has just started. A
+// final event of the workflow is held back until the answer arrives, for up to 5 s after the call, so that the end of
+// an earlier run is not mistaken for the end of the new one.
 //
-// The events from source have [OriginSource] as Origin and no ID. They are delivered only if they are
-// newer than the log, if they add what no worker publishes, or if a workflow ended in another way than the log
-// reports; during an outage also if a task has changed between active statuses, such as RUNNING and PAUSED. A task
-// that waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe uses source.
+// The events from source have [OriginSource] as Origin and no ID. They are delivered only if they are newer than the
+// log, if they add what no worker publishes, or if a workflow ended in another way than the log reports. During an
+// outage they are also delivered if a task has changed between active statuses, such as RUNNING and PAUSED. A task that
+// waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe uses source.
 //
 // Subscriptions of a [Hub] to the same workflow id share the source that was given last. [Hub.Close]
 // waits for source, which must return when its context ends.
@@ -53,7 +54,7 @@ func WithStatusSource(source StatusSource) SubscribeOption {
 	return func(s *subscribeSettings) { s.source = source }
 }
 
-// WorkerSource is a [StatusSource] that also knows whether workers are polling. That of worker.NewStatusSource is one.
+// WorkerSource is a [StatusSource] that also knows whether workers are polling. worker.NewStatusSource returns one.
 //
 // Programs do not need it: it is for the web UI and the CLI.
 type WorkerSource interface {
@@ -62,8 +63,8 @@ type WorkerSource interface {
 	QueueWithoutWorker(ctx context.Context, workflowID string) (string, error)
 }
 
-// WatchWorkers queries source every 5 s for the value of [Run.QueueWithoutWorker], until ctx ends. The channel is never closed,
-// and gets nothing if source is nil or no [WorkerSource].
+// WatchWorkers queries source every 5 s for the value of [Run.QueueWithoutWorker], until ctx ends. The channel is never
+// closed, and gets nothing if source is nil or not a [WorkerSource].
 //
 // Programs do not need it: it is for the web UI and the CLI.
 func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <-chan string {
@@ -107,10 +108,11 @@ type answer struct {
 	states   []Event
 	inOutage bool      // the log cannot be read
 	askedAt  time.Time // when the query started
-	lastID   int64     // of the log, as far as it was known then
+	lastID   int64     // the id of the last known log entry when the query started
 }
 
-// sighting returns the run that an answer names. The runs of a program's own source are not ordered.
+// sighting returns the run that the answer reports as the newest. It returns the zero value if the answer has no
+// RunCreated, which a program's own source may omit.
 func (a answer) sighting() sighting {
 	for _, ev := range a.states {
 		if ev.OfWorkflow() && ev.RunID != "" && !ev.RunCreated.IsZero() {
@@ -120,7 +122,8 @@ func (a answer) sighting() sighting {
 	return sighting{}
 }
 
-// statesOfMissingRun returns what an empty answer means for an open run. It means nothing unless Temporal has created the run.
+// statesOfMissingRun returns the status "not found" for an open run that the source does not know. It returns nil if
+// created is zero, because the run may then never have existed in Temporal.
 func statesOfMissingRun(workflowID, runID string, created time.Time) []Event {
 	if created.IsZero() {
 		return nil
@@ -131,7 +134,8 @@ func statesOfMissingRun(workflowID, runID string, created time.Time) []Event {
 	}}
 }
 
-// withoutTasks returns a source that is cheaper to query, if there is one.
+// withoutTasks returns a source that reports only the run itself, which is cheaper. If source does not support that, it
+// is returned unchanged.
 func withoutTasks(source StatusSource) StatusSource {
 	if runs, ok := source.(runSource); ok {
 		return onlyRun{runs}
@@ -139,7 +143,8 @@ func withoutTasks(source StatusSource) StatusSource {
 	return source
 }
 
-// runSource is a status source that can report the state of a run without reading its history, as that of Temporal can.
+// runSource is a status source that can report the state of a run without reading its history, as worker.StatusSource
+// can.
 type runSource interface {
 	Run(ctx context.Context, workflowID string) (Event, error)
 }
@@ -161,7 +166,8 @@ func askForWorkers(ctx context.Context, source StatusSource, workflowID string) 
 	return callSource(ctx, workers.QueueWithoutWorker, workflowID)
 }
 
-// callSource calls a method of a source within sourceTimeout. That is code of the host, so a panic becomes an error.
+// callSource calls a method of a source within sourceTimeout. The method is the program's code, so a panic becomes an
+// error.
 func callSource[T any](ctx context.Context, method func(context.Context, string) (T, error), workflowID string) (result T, err error) {
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()

@@ -34,7 +34,7 @@ type All struct {
 	stream
 
 	hub      *Hub
-	ids      *follower // of the index
+	ids      *follower // follows the index of workflow ids
 	settings subscribeSettings
 	began    time.Time
 	begun    chan struct{}  // closed after the first listing
@@ -138,7 +138,7 @@ func (a *All) list() error {
 	if from.Before(a.began) {
 		from = a.began.Add(-time.Second) // clocks differ
 	}
-	var active *redis.StringSliceCmd // with the streams
+	var active *redis.StringSliceCmd // includes the ids of streams
 	ended, err := a.hub.recent(a.ctx, from, maxWorkflows, func(p redis.Pipeliner, newest redis.ZRangeArgs) {
 		active = p.ZRangeArgs(a.ctx, newest)
 	})

@@ -2,8 +2,9 @@ package notifier
 
 import "time"
 
-// endCheck delays the end of a workflow for a new subscription, until the status source has named the newest run. The
-// workflow id may just have been used again, and the log may not have that run yet. Subscription.mu guards it.
+// endCheck holds back a workflow's final event from a new subscription, until the status source has named the newest
+// run. The workflow id may just have been used again, and the log may not have that run yet. Subscription.mu guards
+// it.
 type endCheck struct {
 	since   time.Time // an answer counts if its query started after this time; zero if no answer is awaited
 	delayed []Event   // a final event and, since ids only increase, the events after it
@@ -29,7 +30,8 @@ func (c *endCheck) filter(events []Event) (ready []Event) {
 	return ready
 }
 
-// isOfNextRun reports whether the log itself shows that the delayed end is not that of the newest run.
+// isOfNextRun reports whether ev, an event from the log, belongs to a newer run than the final event that is held
+// back.
 func (c *endCheck) isOfNextRun(ev *Event) bool {
 	if len(c.delayed) == 0 || ev.Origin != "" || ev.EarlierRun {
 		return false

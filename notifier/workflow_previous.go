@@ -17,7 +17,7 @@ type previousRun struct {
 	final   bool
 }
 
-// add takes an event of any earlier run.
+// add records the status in an event of an earlier run, if that is the newest of the earlier runs.
 func (p *previousRun) add(ev *Event) {
 	isNewer := ev.RunCreated.After(p.created)
 	if ev.RunID == p.id {
@@ -39,7 +39,8 @@ func (r *Run) awaitsRetry() bool {
 	return r.followsFailure() && !r.previous.final && r.Status == StatusPending
 }
 
-// previousFailure returns the note about a failure of the previous run, with a form of its error, or "".
+// previousFailure returns a note that the previous run has failed, followed by text, which describes its error. It
+// returns "" unless followsFailure is true.
 func (r *Run) previousFailure(text string) string {
 	if !r.followsFailure() {
 		return ""

@@ -9,7 +9,7 @@ import (
 
 // State is the present state of a task, or of a workflow itself.
 type State struct {
-	// Status, Reason, Wait and Final are those of the event that is current; see Event.
+	// Status, Reason, Wait and Final come from the current status event; see Event.
 	Status Status
 	Reason string
 	Wait   *Wait
@@ -109,7 +109,7 @@ func (s State) differsFrom(before State) bool {
 	return s.Status != before.Status || s.Note() != before.Note()
 }
 
-// apply takes an event unless it is late.
+// apply updates the state with an event, unless the event is older than the state.
 func (s *State) apply(ev *Event) {
 	switch {
 	case ev.Kind == KindProgress:

@@ -16,12 +16,12 @@ type Task struct {
 	// Name is the task id, or else what is known of the activity.
 	Name         string
 	ActivityType string
-	// State is that of the last call.
+	// State is the state of the task's last activity call.
 	State
 	// Try is the last attempt of the last call, as the activity's code counts. It is 0 before the first.
 	Try int32
 
-	steps []step // in the order in which they happened, which is not that of their arrival
+	steps []step // in the order in which they happened, not in which they arrived
 }
 
 // Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass [Run.Until]. If the
@@ -298,7 +298,7 @@ func (t *Task) firstTry() int32 {
 	return 1
 }
 
-// fillTries gives each step a try. Those of workflow code and of a status source have none.
+// fillTries gives each step a try. Steps that come from workflow code or from a status source have none.
 func fillTries(steps []step) {
 	var before step
 	for i := range steps {

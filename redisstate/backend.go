@@ -147,7 +147,7 @@ type operation struct{ name, family string }
 // fail adds the operation to err.
 func (o operation) fail(err error) error { return fmt.Errorf("%s (%s): %w", o.name, o.family, err) }
 
-// failAt is fail for an error about the argument at index i, out of n.
+// failAt adds the operation to err, and says that it concerns the argument at index i, out of n.
 func (o operation) failAt(argument string, i, n int, err error) error {
 	return o.fail(fmt.Errorf("%s %d of %d: %w", argument, i+1, n, err))
 }
@@ -155,7 +155,8 @@ func (o operation) failAt(argument string, i, n int, err error) error {
 // missing returns the ErrNotFound for an id.
 func (o operation) missing(id string) error { return o.missingBecause(id, nil) }
 
-// missingBecause is missing with the Source's error, which becomes MissingError.Err.
+// missingBecause returns the ErrNotFound for an id that the Source could not restore either. sourceErr becomes
+// MissingError.Err.
 func (o operation) missingBecause(id string, sourceErr error) error {
 	return &MissingError{Op: o.name, Family: o.family, ID: id, Err: sourceErr}
 }
@@ -163,7 +164,8 @@ func (o operation) missingBecause(id string, sourceErr error) error {
 // wrap converts a client error into one of this package's errors. It returns nil for nil.
 func (o operation) wrap(ctx context.Context, err error) error { return o.wrapRead(ctx, "", err) }
 
-// wrapRead is wrap for a read of one value, whose id appears in an ErrNotFound.
+// wrapRead converts the client's error for a read of one value into one of this package's errors. If the value is
+// missing, the error names id.
 func (o operation) wrapRead(ctx context.Context, id string, err error) error {
 	switch {
 	case errors.Is(err, redis.Nil):

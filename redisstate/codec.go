@@ -112,8 +112,9 @@ func decode(op operation, codec Codec, text []byte, v any) error {
 	return nil
 }
 
-// hasOtherBytes reports whether v points to a []byte that was filled from the elements of an array. A []byte is saved as
-// the JSON that it holds, and most codecs read [1,2] back as two other bytes.
+// hasOtherBytes reports whether v points to a []byte that was filled from the elements of an array. Such a result is
+// wrong: a []byte is saved as the JSON text that it holds, but most codecs read the text [1,2] back as the two bytes 1
+// and 2.
 func hasOtherBytes(v any, text []byte) bool {
 	if !bytes.HasPrefix(text, []byte("[")) || withoutPointers(reflect.TypeOf(v)) != reflect.TypeFor[[]byte]() {
 		return false
@@ -181,7 +182,7 @@ func codecError(detail string, cause error) error {
 	return &reworded{text: ErrInvalidValue.Error() + ": " + detail, causes: []error{ErrInvalidValue, cause}}
 }
 
-// reworded is an error whose text replaces those of its causes. errors.Is and errors.As still find them.
+// reworded is an error whose text replaces the texts of its causes. errors.Is and errors.As still find them.
 type reworded struct {
 	text   string
 	causes []error

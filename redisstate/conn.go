@@ -39,7 +39,7 @@ type Conn struct {
 	masterPart
 }
 
-// masterPart gives the command doctor the field master of a Conn.
+// masterPart lets `temporal-redis doctor` reach the Sentinel client of a Conn, without an exported method.
 type masterPart = private.Part[*sentinel.Master]
 
 // Format prints the endpoint, for every verb, to keep passwords out of logs.

@@ -39,7 +39,7 @@ func rejectRing(constructor string, client redis.UniversalClient) error {
 		"use a Client or a ClusterClient", constructor)
 }
 
-// rejectReplicaReads does the same for a client that may read from a replica.
+// rejectReplicaReads returns an error for a client that may read from a replica.
 func rejectReplicaReads(constructor string, client redis.UniversalClient) error {
 	if !readsReplicas(client) {
 		return nil

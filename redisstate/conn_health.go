@@ -12,7 +12,9 @@ import (
 // HealthState reports whether Redis can be used.
 type HealthState int
 
-// States of Health, in the order of package health.
+// HealthState is converted to and from health.State, so both must list their values in the same order.
+
+// The values of HealthState.
 const (
 	// HealthUnknown means that Redis has not responded yet, or that Health was not started.
 	HealthUnknown HealthState = iota

@@ -81,8 +81,7 @@ func (f Finding) Warning() bool { return f.Topic != TopicUnknown }
 // Inspect logs the findings with Options.Logger. It is not an error if Redis denies INFO, as some managed services
 // do.
 //
-// Errors: those of Check, and ErrUnsuitable, whose text names the remedy. Redis 7.0 or
-// newer is required.
+// Errors: the errors of Check, and ErrUnsuitable, whose text names the remedy. Redis 7.0 or newer is required.
 func (c *Conn) Inspect(ctx context.Context) (Report, error) {
 	report := Report{Deployment: string(c.kind)}
 	bounded, cancel := context.WithTimeout(ctx, checkTimeout)

@@ -15,9 +15,9 @@ var neededCommands = []string{"eval", "evalsha", "bzpopmin", "watch", "multi", "
 
 // nodeFacts is what a server reports about itself, as far as the user's permissions allow.
 type nodeFacts struct {
-	fields          map[string]string // of INFO and CLUSTER INFO
+	fields          map[string]string // from the replies to INFO and CLUSTER INFO
 	infoDenied      bool
-	missingCommands []string // of neededCommands
+	missingCommands []string // the neededCommands that the server lacks
 }
 
 func (f nodeFacts) report(address string) NodeReport {
@@ -39,7 +39,7 @@ func (f nodeFacts) report(address string) NodeReport {
 	}
 }
 
-// isTooOld reports false for a version that is not a number.
+// isTooOld reports whether a version is before oldestMajor. It returns false for a version that is not a number.
 func isTooOld(version string) bool {
 	digits, _, _ := strings.Cut(version, ".")
 	major, err := strconv.Atoi(digits)

@@ -88,8 +88,8 @@ func (c *Counters) SetGauge(ctx context.Context, name string, value float64) err
 	})
 }
 
-// AddGauge adds delta, which must be finite, to a gauge and returns its new value. Errors:
-// those of SetGauge.
+// AddGauge adds delta, which must be finite, to a gauge and returns its new value. It returns the same
+// errors as SetGauge.
 func (c *Counters) AddGauge(ctx context.Context, name string, delta float64) (float64, error) {
 	if err := checkFinite(opAddGauge, delta); err != nil {
 		return 0, err

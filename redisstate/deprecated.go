@@ -2,7 +2,7 @@ package redisstate
 
 import "errors"
 
-// ErrTooManyNames stands for counter names beyond MaxCounters.
+// ErrTooManyNames reported that there were more than MaxCounters counter names.
 //
 // Deprecated: No method returns it. MaxCounters now limits only what a Collector exports.
 var ErrTooManyNames = errors.New("too many names")

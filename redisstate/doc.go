@@ -26,9 +26,9 @@
 //   - Every config expires, by default after 24 hours. Reading extends its TTL in the background,
 //     unless [Options.FixedTTL] is set; Extend and ExtendWorkflow extend it immediately. Only Delete,
 //     DeleteWorkflow and Redis itself can remove it earlier.
-//   - [Options.Source] restores configs that Redis lost. The readers of a key in one process share a call,
-//     unless it takes over 5 s, and make none during an outage. Its result never replaces what Redis has, and a read
-//     by Ref never gets different content.
+//   - [Options.Source] restores configs that Redis lost. The readers of a key in one process share one call of the
+//     Source, unless it takes over 5 s. The Source is not called during a Redis outage. Its result never replaces
+//     what Redis has, and a read by Ref never gets different content.
 //   - A call with an invalid entry writes nothing.
 //   - errors.Is tells you what to do. [ErrUnavailable] is transient. [ErrDenied] needs an operator.
 //     [ErrNotFound] means that the config has to be saved again. The other errors affect only one

@@ -16,10 +16,10 @@ import (
 type ttlExtender struct {
 	*backend
 	keys    *configKeys
-	started time.Time       // the zero of clock
+	started time.Time       // the method clock counts from this time
 	ctx     context.Context // canceled by stop
 	stop    context.CancelFunc
-	warning rate.Sometimes // of missing configs
+	warning rate.Sometimes // limits the warnings about missing configs
 
 	extending sync.Mutex            // held by extendDue, so that one runs at a time
 	mu        sync.Mutex            // guards due

@@ -51,7 +51,8 @@ type Scope struct {
 	Prefix string
 }
 
-// Lifetimes reads and changes the TTLs of configs. Store implements it. Errors are those of [ConfigStore].
+// Lifetimes reads and changes the TTLs of configs. Store implements it. Its methods return the same errors
+// as [ConfigStore].
 type Lifetimes interface {
 	// TTL returns the remaining TTL of a config: the current content of the key's id or, with a
 	// digest, exactly that content. It is negative for a config that never expires, which only
@@ -62,7 +63,7 @@ type Lifetimes interface {
 	// Scan keeps listing the configs until they expire. With ErrInvalidKey or ErrInvalidValue it
 	// extends nothing.
 	Extend(ctx context.Context, ttl time.Duration, keys ...Key) (int, error)
-	// ExtendWorkflow does the same for all configs of a workflow, overwritten content
+	// ExtendWorkflow extends the TTLs, as Extend does, of all configs of a workflow, overwritten content
 	// included, and returns how many current configs it has.
 	ExtendWorkflow(ctx context.Context, workflow string, ttl time.Duration) (int, error)
 	// DeleteWorkflow removes all configs of a workflow, overwritten content included, and returns

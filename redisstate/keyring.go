@@ -22,8 +22,8 @@ const MaxEncryptionKeyID = envelope.MaxKeyID
 // EncryptionKey is a key and its id. Printing, logging or marshaling it shows only the id.
 //
 // EncryptionKey{ID: "none"}, with a nil Key, stands for plain text: as the first entry of a [KeyRing], it leaves new
-// values unencrypted. So the first real key can be added by a rotation. A ring that is used with
-// [Options.RequireEncryption] rejects this entry.
+// values unencrypted. That lets you turn encryption on in a rolling deploy: give all processes the real key after
+// "none", and then put it first. A ring that is used with [Options.RequireEncryption] rejects this entry.
 type EncryptionKey struct {
 	// ID identifies the key in stored values; it is not secret. 1 to 32 letters, digits and
 	// - . _

@@ -58,7 +58,7 @@ func (o *Options) fillFromURL() (redisurl.Target, error) {
 	}
 	paramsErr := o.fillFromParams(target.Params)
 	if target.Kind == redisurl.Embedded {
-		// It ignores login and TLS, since the environment may have those of a real Redis.
+		// An embedded Redis ignores the login and TLS settings, since the environment may have them for a real Redis.
 		return target, errors.Join(o.validatePool(), paramsErr)
 	}
 

@@ -113,7 +113,7 @@ func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from loc
 				at = r.key
 			}
 			name := configName(cr.space, at)
-			ttls[i] = p.PTTL(ctx, name) // first, so that the TTL is never that of an older value
+			ttls[i] = p.PTTL(ctx, name) // before GET, so that the TTL never belongs to an older value
 			values[i] = p.Get(ctx, name)
 		}
 	})

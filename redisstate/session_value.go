@@ -45,7 +45,7 @@ func DecodeSession[T any](v SessionValue) (T, error) {
 
 func isNull(text []byte) bool { return string(bytes.TrimSpace(text)) == "null" }
 
-// SessionGet reads one value and decodes it. Errors: those of [Session.Get] and
+// SessionGet reads one value and decodes it. It returns the errors of [Session.Get] and
 // [DecodeSession].
 func SessionGet[T any](ctx context.Context, s *Session, name string) (T, error) {
 	v, err := s.Get(ctx, name)

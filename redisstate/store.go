@@ -189,9 +189,9 @@ func (s *Store) Add(ctx context.Context, entries ...Entry) (added []bool, err er
 	return added, nil
 }
 
-// RefOf returns the ref that Set would return for an entry, and does no I/O. It lets a program
-// whose Source has the config start while Redis is unavailable: the first read by the ref saves the
-// config. Errors: those of Set for an invalid entry.
+// RefOf returns the ref that Set would return for an entry, and does no I/O. It lets a program whose Source
+// has the config start while Redis is unavailable: the first read by the ref saves the config. For an invalid
+// entry it returns the same error as Set.
 func (s *Store) RefOf(e Entry) (Ref, error) {
 	writes, err := s.writer.prepare([]Entry{e})
 	if err != nil {

@@ -146,7 +146,8 @@ func (cw *configWriter) create(ctx context.Context, op operation, batch []*confi
 	})
 }
 
-// write queues the commands that add a config to its index and save it under its id. options are those of SET.
+// write queues the commands that add a config to its index and save it under its id. options are added to the
+// SET command.
 func (cw *configWriter) write(ctx context.Context, p redis.Pipeliner, w *configWrite, options ...any) {
 	cw.index.add(ctx, p, w.value.Workflow, ID(w.Ref.ID), w.value.TTL)
 	args := append([]any{"set", cw.space.Config(w.Ref.ID), w.raw, "get"}, options...)

@@ -6,12 +6,13 @@ import (
 	"sync/atomic"
 )
 
-// background has goroutines that query Temporal, and that Close ends. It is safe for concurrent use.
+// background runs the goroutines that query Temporal, so that Plugin.Close can cancel them and wait
+// for them. It is safe for concurrent use.
 type background struct {
 	running atomic.Int32
 
 	mu     sync.Mutex      // keeps start from adding a goroutine while stop waits
-	ctx    context.Context // it is their lifetime
+	ctx    context.Context // the goroutines' context, which stop cancels
 	cancel context.CancelFunc
 	all    sync.WaitGroup
 }

@@ -14,9 +14,9 @@ type LimitID = limits.ID
 
 // The values of LimitID.Kind.
 const (
-	QueueLimit = limits.Queue // of Options.QueueLimits
-	NamedLimit = limits.Named // of WithLimit
-	// ProviderAccount is an account that a Transport has used. Of all changes, only Plugin.ResumeLimit applies to it.
+	QueueLimit = limits.Queue // a limit of Options.QueueLimits
+	NamedLimit = limits.Named // a limit of WithLimit or RunLimited
+	// ProviderAccount is an account that a Transport has used. Plugin.ResumeLimit is the only method that can change it.
 	ProviderAccount = limits.Account
 )
 
@@ -54,7 +54,7 @@ type ResumeOptions struct {
 // A holder with IgnoresOverrides is a program that acquires permits itself.
 type LimitStatus = limits.Status
 
-// limitError makes an error about arguments one that callers can match.
+// limitError makes an error about invalid arguments match ErrInvalidOptions. It returns other errors unchanged.
 func limitError(err error) error {
 	if errors.Is(err, limits.ErrInvalid) {
 		return invalidLimitError{err}
@@ -70,7 +70,7 @@ func (invalidLimitError) Is(target error) bool { return target == ErrInvalidOpti
 func permitsOf(held []locking.Held) []limits.Permit {
 	var permits []limits.Permit
 	for _, h := range held {
-		if h.Place == 0 || h.Masters <= h.Of/2 { // a minority is no lease
+		if h.Place == 0 || h.Masters <= h.Of/2 { // a permit is only held if a majority of the masters has it
 			continue
 		}
 		id := LimitID{Kind: NamedLimit, Name: h.Resource}

@@ -9,7 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// maxListedAccounts is the number of accounts in Plugin.Limits, those that were used last.
+// maxListedAccounts is how many accounts Plugin.Limits lists at most. It lists the most recently used ones.
 const maxListedAccounts = 200
 
 // listAccounts returns the accounts of model providers as limits. A user whose ACL allows only limits gets none.
@@ -45,7 +45,7 @@ func limitOfAccount(a accounts.Status) LimitStatus {
 	return s
 }
 
-// resumeAccounts resumes the accounts that have a name, and reports whether there were any.
+// resumeAccounts resumes the accounts that match name, and reports whether there were any.
 func resumeAccounts(ctx context.Context, admin *accounts.Admin, name string) (resumed bool, _ error) {
 	found, err := admin.Find(ctx, name)
 	if err != nil {

@@ -23,10 +23,10 @@ type lockLocation struct {
 	logger     *slog.Logger
 
 	logged, exported sync.Once
-	removeSeries     func() // set under exported
+	removeSeries     func() // set inside exported.Do
 }
 
-// newLockLocation needs valid options, with the final namespace.
+// newLockLocation returns the location of the locks. The options must be valid, and have the final namespace.
 func newLockLocation(o Options) *lockLocation {
 	masters := lockTargets(o)
 	slices.SortFunc(masters, func(a, b redisurl.Target) int { return cmp.Compare(a.Endpoint(), b.Endpoint()) })

@@ -20,10 +20,8 @@ import (
 
 // This file has what the plugin offers to the program outside of workflows and activities.
 
-// Store returns the plugin's config store for use outside of activities, for example to save the
-// configs of a workflow before its start. It opens Redis if no worker has, without a check.
-// Dial the client first, because its Temporal namespace determines the key names. Errors: ErrClosed, and
-// those of redisstate.Connect.
+// Store returns the plugin's config store for use outside of activities, for example to save the configs of a
+// workflow before its start.
 func (p *Plugin) Store(ctx context.Context) (*redisstate.Store, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *redisstate.Store { return rt.store })
 }
@@ -34,8 +32,7 @@ func (p *Plugin) Store(ctx context.Context) (*redisstate.Store, error) {
 //	client, options, err := plugin.Redis(ctx)
 //	states, err := redisstate.NewCache(client, redisstate.CacheOptions[State]{Kind: "workflow", Load: load}, options)
 //
-// The plugin closes the client. Close what you created with it before you close the plugin. See
-// Store.
+// The plugin closes the client. Close what you created with it before you close the plugin.
 func (p *Plugin) Redis(ctx context.Context) (redis.UniversalClient, redisstate.Options, error) {
 	rt, err := p.open(ctx)
 	if err != nil {
@@ -44,20 +41,20 @@ func (p *Plugin) Redis(ctx context.Context) (redis.UniversalClient, redisstate.O
 	return rt.conns.configs.Client(), rt.options, nil
 }
 
-// Sessions returns the plugin's sessions. Inside an activity use activities.Session; elsewhere
-// open the session of a run by its redisstate.ExecutionID. See Store.
+// Sessions returns the plugin's sessions. Inside an activity use activities.Session; elsewhere open the session of a
+// run by its redisstate.ExecutionID.
 func (p *Plugin) Sessions(ctx context.Context) (*redisstate.Sessions, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *redisstate.Sessions { return rt.sessions })
 }
 
-// Counters returns the plugin's counters and gauges, which all processes of the namespace share.
-// Register their Collector in one process to export them. See Store.
+// Counters returns the plugin's counters and gauges, which all processes of the namespace share. Register their
+// Collector in one process to export them.
 func (p *Plugin) Counters(ctx context.Context) (*redisstate.Counters, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *redisstate.Counters { return rt.counters })
 }
 
-// Locks returns the plugin's lock manager. If a client of Temporal has the plugin, calls of Acquire free the holds of
-// closed workflows that are in their way. See Store.
+// Locks returns the plugin's lock manager. If a client of Temporal has the plugin, Acquire also frees a lock or
+// permit that a closed workflow still holds through RunLocked or RunLimited.
 func (p *Plugin) Locks(ctx context.Context) (*locking.Manager, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *locking.Manager {
 		rt.lockLocation.export()
@@ -65,19 +62,19 @@ func (p *Plugin) Locks(ctx context.Context) (*locking.Manager, error) {
 	})
 }
 
-// Publisher returns the plugin's event publisher, for events of your own. See Store.
+// Publisher returns the plugin's event publisher, for events of your own.
 func (p *Plugin) Publisher(ctx context.Context) (*notifier.BackgroundPublisher, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *notifier.BackgroundPublisher { return rt.publisher })
 }
 
-// Subscriber returns the plugin's subscriber. All its subscriptions share one connection. See
-// Store.
+// Subscriber returns the plugin's subscriber. All its subscriptions share one connection.
 func (p *Plugin) Subscriber(ctx context.Context) (*notifier.Hub, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *notifier.Hub { return rt.hub })
 }
 
-// Inspect checks Redis like the start of a worker, see redisstate.Conn.Inspect. See Store. Errors
-// wrap redisstate.ErrUnavailable, redisstate.ErrDenied or redisstate.ErrUnsuitable.
+// Inspect examines the Redis of Options.Redis; see [redisstate.Conn.Inspect]. It does not contact the lock masters
+// of Options.LockURLs; use [Plugin.Conns] for those. Errors wrap redisstate.ErrUnavailable, redisstate.ErrDenied or
+// redisstate.ErrUnsuitable.
 func (p *Plugin) Inspect(ctx context.Context) (redisstate.Report, error) {
 	rt, err := p.open(ctx)
 	if err != nil {
@@ -86,8 +83,8 @@ func (p *Plugin) Inspect(ctx context.Context) (redisstate.Report, error) {
 	return rt.conns.configs.Inspect(ctx)
 }
 
-// Conns returns the plugin's connections, for tools that inspect the servers: one to the Redis of
-// the configs and one to each lock master of Options.LockURLs. Do not close them. See Store.
+// Conns returns the plugin's connections, for tools that inspect the servers: one to the Redis of the configs and
+// one to each lock master of Options.LockURLs. Do not close them.
 func (p *Plugin) Conns(ctx context.Context) (configs *redisstate.Conn, lockMasters []*redisstate.Conn, err error) {
 	rt, err := p.open(ctx)
 	if err != nil {
@@ -99,8 +96,8 @@ func (p *Plugin) Conns(ctx context.Context) (configs *redisstate.Conn, lockMaste
 	return rt.conns.configs.Conn, lockMasters, nil
 }
 
-// Check returns nil if Redis responds. See Store. Errors wrap redisstate.ErrUnavailable or
-// redisstate.ErrDenied.
+// Check returns nil if the Redis of Options.Redis responds. It does not contact the lock masters of
+// Options.LockURLs; use [Plugin.Conns] for those. Errors wrap redisstate.ErrUnavailable or redisstate.ErrDenied.
 func (p *Plugin) Check(ctx context.Context) error {
 	rt, err := p.open(ctx)
 	if err != nil {
@@ -152,8 +149,8 @@ func (p *Plugin) serveReadyz(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintln(w, "ready")
 }
 
-// redisIsReady relies on the health monitors. It queries Redis itself only while a server that was unavailable at
-// the start has not passed its inspection.
+// redisIsReady reports whether Redis is available, according to the health monitors. It queries Redis itself only
+// while a server that was unavailable at the start has not passed its inspection.
 func (p *Plugin) redisIsReady(ctx context.Context, rt *runtime) bool {
 	if !rt.conns.Available() {
 		return false // the health monitors have logged why
@@ -172,9 +169,9 @@ func (p *Plugin) redisIsReady(ctx context.Context, rt *runtime) bool {
 }
 
 // Limits returns the limits that are in use or have an override, a pause or a backoff, sorted by name. It scans all
-// keys of the lock masters once, which takes seconds for each million keys, so call it for people and not for each
-// activity. Each round trip has a timeout, and only ctx bounds the whole call. Errors wrap redisstate.ErrUnavailable
-// or redisstate.ErrDenied, or are those of locking.Manager.List. See Store.
+// keys of the lock masters once, which takes seconds for each million keys, so call it from tools and dashboards,
+// and not for each activity. Each round trip has a timeout, and only ctx bounds the whole call. Errors wrap
+// redisstate.ErrUnavailable or redisstate.ErrDenied, or come from locking.Manager.List.
 func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 	admin, err := p.limitAdmin(ctx)
 	if err != nil {
@@ -199,11 +196,14 @@ func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 	return append(listed, providers...), nil
 }
 
-// SetLimit overrides those values of a limit that are not 0 in to. All workers obey within a second: running
-// activities finish, and nothing starts until fewer than the new number run. The override survives deploys. If Redis
-// loses it, the code's value applies. No worker has to use the name yet. Only a QueueLimit has TokensPerMinute.
-// When a change with For ends, what is left of an earlier one applies again.
-// Errors wrap ErrInvalidOptions, redisstate.ErrUnavailable or redisstate.ErrDenied. See Store.
+// SetLimit overrides a limit with the nonzero fields of to. All workers obey within a second: running activities
+// finish, and nothing starts until fewer than the new number run. The override survives deploys. If Redis loses it,
+// the code's value applies. No worker has to use the name yet. Only a QueueLimit has TokensPerMinute.
+//
+// If change.For is set, the override expires after that time. An earlier override then applies again, unless it has
+// expired too.
+//
+// Errors wrap ErrInvalidOptions, redisstate.ErrUnavailable or redisstate.ErrDenied.
 func (p *Plugin) SetLimit(ctx context.Context, id LimitID, to Limit, change LimitChange) error {
 	admin, err := p.limitAdmin(ctx)
 	if err != nil {
@@ -213,7 +213,8 @@ func (p *Plugin) SetLimit(ctx context.Context, id LimitID, to Limit, change Limi
 }
 
 // PauseLimit lets no activity start under a limit. Running activities finish. The schedule-to-start and
-// schedule-to-close timeouts of waiting ones keep running. It never shortens an earlier pause. See SetLimit.
+// schedule-to-close timeouts of waiting ones keep running. It never shortens an earlier pause. It returns the same
+// errors as [Plugin.SetLimit].
 func (p *Plugin) PauseLimit(ctx context.Context, id LimitID, change LimitChange) error {
 	admin, err := p.limitAdmin(ctx)
 	if err != nil {
@@ -222,9 +223,11 @@ func (p *Plugin) PauseLimit(ctx context.Context, id LimitID, change LimitChange)
 	return limitError(admin.Pause(ctx, id, change))
 }
 
-// ResumeLimit ends the pause of a limit and keeps its overrides. It reports whether there was anything to end.
-// The Name of a ProviderAccount is the one that Limits returns, or only its host or its model, for all that have it.
-// See SetLimit.
+// ResumeLimit ends the pause of a limit and keeps its overrides. It reports whether there was anything to end. It
+// returns the same errors as [Plugin.SetLimit].
+//
+// For a ProviderAccount, id.Name is the name that [Plugin.Limits] returns. It may also be only a host or a model, to
+// resume all accounts with that host or model.
 func (p *Plugin) ResumeLimit(ctx context.Context, id LimitID, o ResumeOptions) (bool, error) {
 	client, space, err := p.redisAndKeys(ctx)
 	switch {
@@ -248,7 +251,7 @@ func (p *Plugin) ResumeLimit(ctx context.Context, id LimitID, o ResumeOptions) (
 }
 
 // ResetLimit removes the overrides and the pause of a limit, and reports whether it had any. A backoff and the debt
-// of the token budget stay. See SetLimit and ResumeLimit.
+// of the token budget stay; [Plugin.ResumeLimit] can clear them. It returns the same errors as [Plugin.SetLimit].
 func (p *Plugin) ResetLimit(ctx context.Context, id LimitID) (bool, error) {
 	admin, err := p.limitAdmin(ctx)
 	if err != nil {

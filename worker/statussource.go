@@ -23,7 +23,7 @@ type StatusSource struct {
 	describerPart
 }
 
-// describerPart gives the screens all that Temporal knows of a task queue.
+// describerPart lets the CLI and the web UI query Temporal about a task queue, without an exported method.
 type describerPart = private.Part[limits.Describer]
 
 var (
@@ -45,11 +45,12 @@ var interceptorConventions = statussource.Conventions{
 	TimeoutErrors: []string{interceptors.TimedOut, "TimeoutError"},
 }
 
-// NewStatusSource returns a source for [notifier.WithStatusSource]. temporalID returns Temporal's
-// workflow id for the one under which events are published, the inverse of [Options.WorkflowID];
-// nil means that they are the same. The caller closes the client. Each call of States makes one
-// call to the server, and one per 256 events of the history. While attempts have run for over a minute, the
-// source also queries the pollers of their task queues, with three calls in 5 s for each queue.
+// NewStatusSource returns a source for [notifier.WithStatusSource]. temporalID returns Temporal's workflow id for the
+// one under which events are published, the inverse of [Options.WorkflowID]; nil means that they are the same. The
+// caller closes the client.
+//
+// Each call of States makes one call to the server, and one per 256 events of the history. While attempts have run for
+// over a minute, the source also queries the pollers of their task queues, with three calls in 5 s for each queue.
 func NewStatusSource(c client.Client, temporalID func(workflowID string) string) *StatusSource {
 	if temporalID == nil {
 		temporalID = func(id string) string { return id }
@@ -63,19 +64,18 @@ func (s *StatusSource) States(ctx context.Context, workflowID string) ([]notifie
 	return s.source.States(ctx, s.temporalID(workflowID))
 }
 
-// Run returns the state of the newest run of a workflow id, without those of its tasks, or the zero Event
-// if the id is unknown. It makes one call to the server, and reads the history for how a run ended or why its
-// code fails.
-// The list of package notifier/web uses it.
+// Run returns the state of the newest run of a workflow id, without the states of its tasks, or the zero Event if the
+// id is unknown. It makes one call to the server, and reads the history for how a run ended or why its code fails. The
+// list of package notifier/web uses it.
 //
 // Programs do not need it: it is for the web UI and the CLI.
 func (s *StatusSource) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
 	return s.source.Run(ctx, s.temporalID(workflowID))
 }
 
-// QueueWithoutWorker implements notifier.WorkerSource. A worker counts for 70 s after its last poll
-// began; one whose slots are all taken does not poll. It makes one call to the server, and one for
-// each task queue that the run waits for.
+// QueueWithoutWorker implements notifier.WorkerSource. A worker counts as present for 70 s after its last poll began;
+// one whose slots are all taken does not poll. It makes one call to the server, and one for each task queue that the
+// run waits for.
 //
 // Programs do not need it: it is for the web UI and the CLI.
 func (s *StatusSource) QueueWithoutWorker(ctx context.Context, workflowID string) (string, error) {

@@ -23,8 +23,8 @@ func addVersion(request any) {
 	}
 }
 
-// OldServer reports whether a Temporal server of this version, as installed, counts waits for
-// Redis and locks as an activity's own time. Versions before 1.28.1 do.
+// OldServer reports whether a Temporal server of this version, with its default settings, counts
+// waits for Redis and locks against each activity's StartToCloseTimeout. Versions before 1.28.1 do.
 //
 // Programs do not need it: `temporal-redis doctor` checks the server.
 func OldServer(version string) bool {

@@ -15,10 +15,12 @@ import (
 
 // This file has what the plugin does so that nobody waits for a lock or permit that could be free.
 
-// handBackTimeout bounds the delay of a stop. The waiters at the front of the lines are handed back first.
+// handBackTimeout limits how long handBackWaiters delays the stop of a worker. If the time runs out, the activities
+// whose turn is nearest have been handled.
 const handBackTimeout = 5 * time.Second
 
-// handBackWaiters lets the waiters of a worker that has stopped return to other workers.
+// handBackWaiters ends the retry delays of the activities that a stopped worker had requeued until their turn, so that
+// other workers pick them up.
 func handBackWaiters(ctx context.Context, state *workerState) {
 	if state.waiters == nil {
 		return
@@ -28,19 +30,20 @@ func handBackWaiters(ctx context.Context, state *workerState) {
 	state.waiters.HandBack(ctx)
 }
 
-// sweeps has the connection to Temporal over which calls of Acquire find the holds of closed workflows. Any client's
-// will do. The zero value is ready for use.
+// sweeps keeps a connection to Temporal, over which the lock manager checks whether a lock's holder is a closed
+// workflow. The connection of any client will do. The zero value is ready for use.
 type sweeps struct {
 	current atomic.Pointer[sweepConnection]
 }
 
-// sweepConnection has a Sweeper of its own, because the clients of one plugin may have different servers.
+// sweepConnection is a connection to Temporal with its Sweeper. Connections do not share a Sweeper, because the clients
+// of one plugin may have different servers.
 type sweepConnection struct {
 	conn    *grpc.ClientConn
 	sweeper atomic.Pointer[holdsweep.Sweeper] // nil before the first sweep
 }
 
-// noteConnection is called for each request to Temporal. The first connection stays until the program closes it.
+// noteConnection remembers conn, unless an open connection is already known. It is called for each request to Temporal.
 func (s *sweeps) noteConnection(conn *grpc.ClientConn) {
 	known := s.current.Load()
 	if known == nil || (known.conn != conn && known.conn.GetState() == connectivity.Shutdown) {

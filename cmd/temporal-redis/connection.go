@@ -22,7 +22,7 @@ import (
 // embeds it.
 type connection struct {
 	url           string
-	namespace     string // of the keys
+	namespace     string // the prefix of the Redis keys
 	channelPrefix string
 	sharded       bool // the workers publish events by sharded pub/sub
 	timeout       time.Duration
@@ -110,8 +110,8 @@ func (c *connection) withPlugin(ctx context.Context, s streams, env lookup, do p
 	return c.usePlugin(ctx, s, env, do)
 }
 
-// withPluginForListing is withPlugin for work whose duration grows with the size of Redis. Each of its round trips has
-// a timeout, so only an explicit --timeout bounds the whole call.
+// withPluginForListing calls do with a plugin, like withPlugin, for work whose duration grows with the size of Redis.
+// Each of its round trips has a timeout, so only an explicit --timeout bounds the whole call.
 func (c *connection) withPluginForListing(ctx context.Context, s streams, env lookup, do pluginUser) error {
 	if c.flagSet.Changed("timeout") {
 		return c.withPlugin(ctx, s, env, do)

@@ -11,8 +11,9 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// limitsOf returns a function that lists the limits for a command that runs for long, and one that ends its use. The
-// permits may be on lock masters. Those get a plugin of their own, so that the workflows do not depend on them.
+// limitsOf returns a function that lists the limits, for watch and serve, and a function that closes its
+// connections. If the permits are on separate lock masters, it creates a second plugin for them, so that workflows
+// can be shown even if the lock masters are unavailable.
 func (c connection) limitsOf(ctx context.Context, plugin *worker.Plugin, env lookup, log *slog.Logger) (listFunc, func(), error) {
 	if masters, _ := env(lockURLsVariable); masters == "" || c.url != "" {
 		return plugin.Limits, func() {}, nil
@@ -46,7 +47,7 @@ func redisAndKeys(ctx context.Context, plugin *worker.Plugin) (redis.UniversalCl
 	return redisClient, space, err
 }
 
-// idsOf returns all that a name may stand for.
+// idsOf returns the ids of the queue limit, the named limit and the lock that have this name.
 func idsOf(name string) []limits.ID {
 	return []limits.ID{{Kind: limits.Queue, Name: name}, {Kind: limits.Named, Name: name}, {Kind: limits.Lock, Name: name}}
 }

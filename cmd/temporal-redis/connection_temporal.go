@@ -44,9 +44,9 @@ func (c *connection) statusSource(ctx context.Context, env lookup) (*view.Tracke
 	return &view.TrackedSource{TemporalSource: worker.NewStatusSource(server, nil)}, nil
 }
 
-// temporalOptions returns the options of the Temporal client. Variables and profiles apply only if a flag asks for them, so
-// that no key from the shell goes to an address for which it was not meant. Flags override them. The namespace that
-// they name becomes that of the connection, since the names of the keys in Redis derive from it.
+// temporalOptions returns the options of the Temporal client. Variables and profiles apply only if a flag asks for
+// them, so that no key from the shell goes to an address for which it was not meant. Flags override them. The namespace
+// that they name is also stored in c, since the names of the keys in Redis derive from it.
 func (c *connection) temporalOptions(env lookup) (client.Options, error) {
 	if !c.usesTemporalProfile() {
 		return client.Options{HostPort: c.temporalAddress, Namespace: c.temporalNamespace}, nil
@@ -143,7 +143,8 @@ func (s secrets) redact(text string) string {
 	return text
 }
 
-// redactErrors is a gRPC interceptor. A proxy may quote the key that it rejects.
+// redactErrors is a gRPC interceptor that removes the secrets from errors, because a proxy may quote the API key that
+// it rejects.
 func (s secrets) redactErrors(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {

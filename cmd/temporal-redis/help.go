@@ -11,7 +11,7 @@ import (
 // helpWidth is the longest line of a help text.
 const helpWidth = 80
 
-// examples are those of the help texts, by command.
+// examples has the examples in the help texts, by command.
 var examples = map[string]string{
 	"temporal-redis": `  export REDIS_URL=redis://localhost:6379
   temporal-redis doctor            # is everything as the workers need it?
@@ -37,7 +37,8 @@ var examples = map[string]string{
   temporal-redis doctor --temporal localhost:7233 --task-queue orders --speed`,
 }
 
-// completeHelp adds the examples to the help texts of all commands, and wraps their descriptions and those of their flags.
+// completeHelp adds the examples to the help texts of all commands, and wraps their descriptions and the descriptions
+// of their flags.
 func completeHelp(root *cobra.Command) {
 	for _, command := range append(root.Commands(), root) {
 		command.Example = examples[command.Name()]

@@ -110,7 +110,7 @@ func addedByScan(first, all []limits.Status) []limits.Status {
 	})
 }
 
-// showAll is show for all limits of the namespace.
+// showAll prints all limits of the namespace.
 func (c *limitsCommand) showAll(ctx context.Context, s streams, env lookup, all []limits.Status) error {
 	if len(all) == 0 {
 		warnOfWrongPrefix(ctx, s, env, &c.connection)
@@ -121,7 +121,8 @@ func (c *limitsCommand) showAll(ctx context.Context, s streams, env lookup, all 
 	return c.show(ctx, s, all)
 }
 
-// connect is withPluginForListing for a command that needs the main Redis besides the lock masters, and may query Temporal.
+// connect calls do with a plugin, for a command that needs the main Redis besides the lock masters, and may query
+// Temporal.
 func (c *limitsCommand) connect(ctx context.Context, s streams, env lookup, do pluginUser) error {
 	switch url := c.mainURL(env); {
 	case url == "":
@@ -175,7 +176,7 @@ func (c *limitsCommand) show(ctx context.Context, s streams, listed []worker.Lim
 	return err
 }
 
-// limitsWithProgress is Plugin.Limits. If that scans for long, a terminal shows the progress after the label.
+// limitsWithProgress calls Plugin.Limits. If that scans for long, a terminal shows the progress after the label.
 func limitsWithProgress(ctx context.Context, s streams, plugin *worker.Plugin, label string) (all []limits.Status, err error) {
 	ctx, watcher := watchScan(ctx)
 	err = watcher.await(ctx, s, label, func() error {

@@ -34,7 +34,8 @@ func unknownLimit(name string, targets []worker.LimitID, listed []limits.Status,
 	return text + " The nearest name is " + quoted(nearest.Name) + "."
 }
 
-// editDistance is the number of characters to add, remove or replace to get from one name to the other, in any case.
+// editDistance is the number of characters to add, remove or replace to get from one name to the other, ignoring
+// case.
 func editDistance(from, to string) int {
 	a, b := []rune(strings.ToLower(from)), []rune(strings.ToLower(to))
 	above := make([]int, len(b)+1)
@@ -79,7 +80,8 @@ func followUps(l limits.Status) (lines []string) {
 	return lines
 }
 
-// hasLongerPause reports whether a pause of this length had no effect. 0 stands for one without an end.
+// hasLongerPause reports whether a pause of the length asked had no effect, because a longer one is in force. An
+// asked of 0 means a pause without an end.
 func hasLongerPause(l limits.Status, asked time.Duration) bool {
 	return asked > 0 && l.Pause != nil && l.Pause.Until.Sub(l.Pause.At) != asked.Truncate(time.Millisecond)
 }

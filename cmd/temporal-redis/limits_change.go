@@ -34,7 +34,7 @@ type changeCommand struct {
 	// nothingToUndo is set for resume and reset, which change whichever kinds have the name. It describes a limit that
 	// they leave as it is.
 	nothingToUndo string
-	// findsAccounts is set for resume, for which the name may also be that of a provider's account.
+	// findsAccounts is set for resume, for which the name may also refer to a provider's account.
 	findsAccounts bool
 	// advise, if set, adds remarks on a limit after its change.
 	advise func(streams, limits.Status)
@@ -203,7 +203,7 @@ func (c *changeCommand) parseValues(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// change names the operator as user@host.
+// change returns who changes the limit, as user@host, and for how long.
 func (c *changeCommand) change() worker.LimitChange {
 	name := "uid " + strconv.Itoa(os.Getuid())
 	if current, err := user.Current(); err == nil {
@@ -310,7 +310,7 @@ func (c *changeCommand) targets(candidates []limits.Status) ([]worker.LimitID, e
 	return nil, fmt.Errorf("%s is both a task queue and a limit of WithLimit; add --kind queue or --kind limit", quoted(c.name))
 }
 
-// applyAll returns a phrase for each change that it has made, also with an error.
+// applyAll changes each target, and returns a phrase for each change that it has made, even if a later one fails.
 func (c *changeCommand) applyAll(ctx context.Context, plugin *worker.Plugin, targets []worker.LimitID) (changes []string, _ error) {
 	for _, id := range targets {
 		verb, err := c.apply(ctx, plugin, id)
@@ -334,7 +334,8 @@ func (c *changeCommand) report(s streams, changes []string, namespace string) {
 	}
 }
 
-// warnOfMistakes gets the candidates from before the change, and the targets from after it.
+// warnOfMistakes warns if a change is probably not what the operator meant. before has the candidates as they were
+// before the change, and after has the changed limits.
 func (c *changeCommand) warnOfMistakes(s streams, targets []worker.LimitID, before, after []limits.Status, namespace string) {
 	isInUse := func(l limits.Status) bool {
 		return slices.Contains(targets, l.ID) && (len(l.Workers)+len(l.Holders) > 0 || l.Kind == worker.ProviderAccount)

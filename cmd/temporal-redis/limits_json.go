@@ -12,9 +12,9 @@ type limitLine struct {
 	Name             string        `json:"name"`
 	Kind             string        `json:"kind"`
 	InUse            int           `json:"in_use"`
-	Limit            int           `json:"limit"` // in the code; 0 if no worker uses it
+	Limit            int           `json:"limit"` // as set in the workers' code; 0 if no worker uses it
 	Override         *overrideLine `json:"override"`
-	TokensPerMinute  int           `json:"tokens_per_minute"` // in the code
+	TokensPerMinute  int           `json:"tokens_per_minute"` // as set in the workers' code
 	TokensOverride   *overrideLine `json:"tokens_override"`
 	TokensLeft       *int          `json:"tokens_left"` // null without a budget
 	Pause            *overrideLine `json:"pause"`
@@ -30,11 +30,11 @@ type limitLine struct {
 	StartsPerMinute float64      `json:"starts_per_minute"`
 	Drain           *int64       `json:"drain_ms"` // null if nothing waits, or if it is unknown
 	Grows           bool         `json:"backlog_grows"`
-	LastSeen        *time.Time   `json:"last_seen"` // of the last worker; null while there is one
+	LastSeen        *time.Time   `json:"last_seen"` // when the last worker was seen; null while there is one
 	Warnings        []string     `json:"warnings,omitempty"`
 	Unlimited       []string     `json:"pollers_without_limit,omitempty"`
-	Buckets         []bucketLine `json:"buckets,omitempty"` // of an account
-	Cause           string       `json:"cause,omitempty"`   // of an account
+	Buckets         []bucketLine `json:"buckets,omitempty"` // only for an account
+	Cause           string       `json:"cause,omitempty"`   // only for an account
 }
 
 type bucketLine struct {
@@ -42,7 +42,7 @@ type bucketLine struct {
 	Left      int64     `json:"left"`
 	Size      int64     `json:"size"`
 	PerMinute float64   `json:"per_minute"`
-	ResetsAt  time.Time `json:"resets_at,omitzero"` // of a fixed window
+	ResetsAt  time.Time `json:"resets_at,omitzero"` // only for a limit with a fixed window
 }
 
 type overrideLine struct {

@@ -203,7 +203,8 @@ func whyRequestsWait(a *limits.AccountStatus) string {
 	return "requests wait: " + quoted(a.Cause)
 }
 
-// clockTime formats a local time, with its date unless that is today's. The zero time is that of the next reset.
+// clockTime formats a local time, with its date unless that is today's. The zero time is shown as "reset", because the
+// override then lasts until `limits reset`.
 func clockTime(t, now time.Time) string {
 	switch t = t.Local(); {
 	case t.IsZero():

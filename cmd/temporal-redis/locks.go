@@ -128,10 +128,11 @@ const maxReportAge = 5 * time.Second
 type lockListing struct {
 	held     []locking.Held
 	grantsIn []time.Duration // for each master, the rest of its quarantine
-	reports  []limits.Status // of the workers; none if they cannot be read
+	reports  []limits.Status // what the workers report; empty if that cannot be read
 }
 
-// read sends its requests concurrently, because each waits for a server that is unavailable.
+// read reads the locks, the workers' reports and the masters' quarantines. It sends its requests concurrently, because
+// each waits for a server that is unavailable.
 func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find lockFinder) (list lockListing, err error) {
 	if _, err := c.temporalOptions(env); err != nil { // for the namespace, which names the keys
 		return lockListing{}, err
@@ -211,7 +212,7 @@ type lockLine struct {
 	Of         int    `json:"of"`
 	Task       string `json:"task"`
 	WorkflowID string `json:"workflow_id"`
-	RunID      string `json:"run_id,omitempty"`   // of a workflow's hold
+	RunID      string `json:"run_id,omitempty"`   // set if a workflow holds the lock
 	Closed     bool   `json:"closed,omitempty"`   // that run has closed; only with --temporal
 	Deadlock   int    `json:"deadlock,omitempty"` // the number of its probable deadlock, from 1; only with --temporal
 	Place      int    `json:"place"`              // 0 for a lock
@@ -272,7 +273,7 @@ func limitRow(permits []locking.Held) []string {
 	var taken, size int
 	for _, h := range permits {
 		size = max(size, h.Places)
-		if h.Masters > h.Of/2 { // a minority is no lease
+		if h.Masters > h.Of/2 { // a permit is only held if a majority of the masters has it
 			taken++
 		}
 	}

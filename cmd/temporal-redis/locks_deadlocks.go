@@ -20,7 +20,7 @@ import (
 // full limit whose first holder can finish costs one lookup.
 type deadlockSearch struct {
 	overrides       map[deadlock.Name]limits.Status             // the limits whose size an operator has set
-	activitiesByRun map[string]func() (familyActivities, error) // each reads once, because a run may have many holds
+	activitiesByRun map[string]func() (familyActivities, error) // each function queries Temporal only once, because a run may have many holds
 
 	mu sync.Mutex
 	// blocksBelow has, for each held name, a permit that is known to be free or to become free. Only the permits below
@@ -77,7 +77,8 @@ func findDeadlocks(
 	}
 }
 
-// read adds the holds that matter, and returns the first error.
+// read looks up what the holders wait for, and adds their holds to the search. It skips holds that cannot block a
+// waiter, and returns the first error.
 func (s *deadlockSearch) read(held []locking.Held) error {
 	var requests errgroup.Group
 	requests.SetLimit(concurrentRequests)
@@ -104,7 +105,7 @@ func (s *deadlockSearch) matters(h locking.Held) bool {
 	return h.Place < s.blocksBelow[nameOf(h)]
 }
 
-// add adds a hold with those of its waits that may keep it from being released.
+// add adds a hold to the search, with the waits that may keep it from being released.
 func (s *deadlockSearch) add(h locking.Held, waits []deadlock.Wait) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -35,7 +35,8 @@ func scanLocks(ctx context.Context, s streams, source lockSource) (held []lockin
 	return held, err
 }
 
-// scanLocksWithPreview is scanLocks for a terminal. During a long scan, it shows the locks that activities wait for.
+// scanLocksWithPreview finds all locks and permits, for output to a terminal. During a long scan, it shows the locks
+// that activities wait for.
 func scanLocksWithPreview(ctx context.Context, s streams, source lockSource) (held []locking.Held, err error) {
 	ctx, watcher := watchScan(ctx)
 	scanned := make(chan error, 1)

@@ -61,7 +61,8 @@ func releaseLock(s streams, env lookup) *cobra.Command {
 	return cmd
 }
 
-// run connects twice, so that the time for the answer does not count against --timeout.
+// run finds the lock, asks for confirmation, and releases it. It connects twice, so that the time that the operator
+// takes to answer does not count against --timeout.
 func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env lookup, name string) error {
 	c.only = idsOf(name)
 	list, err := c.read(ctx, s, env, findByName(locklist.Name{Resource: name, Permit: c.permit}))
@@ -102,7 +103,7 @@ func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env l
 	return writeText(s.out, "released "+quoted(name))
 }
 
-// find returns the lease to release. If the name is that of a limit, it shows the permits to choose from.
+// find returns the lease to release. If the name belongs to a limit, it shows the permits to choose from.
 func (c *releaseCommand) find(all []locking.Held, name string, dialog io.Writer, namespace string) (locking.Held, error) {
 	named := slices.DeleteFunc(slices.Clone(all), func(h locking.Held) bool { return h.Resource != name || h.TaskQueue })
 	if i := slices.IndexFunc(named, func(h locking.Held) bool { return h.Place == c.permit }); i >= 0 {

@@ -27,18 +27,18 @@ import (
 type holdInspector struct {
 	temporal workflowservice.WorkflowServiceClient
 	plugin   *worker.Plugin
-	timeout  time.Duration // of the search for deadlocks
+	timeout  time.Duration // limits the search for deadlocks
 }
 
 // holdFindings is what a holdInspector has found.
 type holdFindings struct {
-	runs      map[string]runState // that have a hold, by run id
+	runs      map[string]runState // the runs that have a hold, by run id
 	deadlocks []deadlock.Group
 	lookupErr error // the first error of Temporal; the other lookups have continued
 }
 
-// inspect looks up the runs of holds, and searches for deadlocks. With an error, which is that of Redis, it returns what
-// it has found.
+// inspect looks up the runs of holds, and searches for deadlocks. If Redis fails, it returns that error together with
+// what it has found. Errors of Temporal are in holdFindings.lookupErr.
 func (i holdInspector) inspect(ctx context.Context, held []locking.Held, reports []limits.Status) (holdFindings, error) {
 	events, err := i.plugin.Subscriber(ctx)
 	if err != nil {
@@ -69,7 +69,8 @@ func highestHolds(held []locking.Held) map[deadlock.Name]int {
 	return highest
 }
 
-// runsOf returns the runs of holds by the names that Temporal has for them. A locking.Held has the id of the events.
+// runsOf returns the runs that have holds, with Temporal's workflow ids. A locking.Held has only the id under which
+// events are published, which may differ.
 func (i holdInspector) runsOf(ctx context.Context, highest map[deadlock.Name]int) (runs []history.Run, _ error) {
 	manager, err := i.plugin.Locks(ctx)
 	if err != nil {
@@ -136,8 +137,8 @@ type runState struct {
 	history.Run
 	isClosed   bool
 	runsCode   bool     // it has a workflow task that is not failing, as between two activities
-	activities []string // the ids of those that are pending, and neither canceled nor paused
-	children   []string // the workflow ids of those that have started and are open
+	activities []string // the ids of the pending activities that are neither canceled nor paused
+	children   []string // the workflow ids of the children that have started and are open
 }
 
 // describeRun returns the state of a run, or of a workflow's newest run if run has no run id.

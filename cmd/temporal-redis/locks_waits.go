@@ -25,12 +25,13 @@ import (
 
 // waitReader reads which locks and limits the pending activities of workflows need. It is safe for concurrent use.
 //
-// Status events show cheaply which activities do not wait. If any may, it reads the plugin's headers in the history:
-// events may be off or deleted, and do not show whether an activity is inside a hold or in a coroutine beside it.
+// Status events show cheaply which activities do not wait. If any activity may be waiting, waitReader reads the
+// plugin's headers in the history: events may be off or deleted, and do not show whether an activity is inside a hold
+// or in a coroutine beside it.
 type waitReader struct {
 	temporal workflowservice.WorkflowServiceClient
 	events   *notifier.Hub
-	children *semaphore.Weighted // that are being read, of all runs: the workers share the namespace's rate limit
+	children *semaphore.Weighted // limits concurrent lookups of children, since workers share the namespace's rate limit
 
 	lacksEvents atomic.Bool // the main Redis is unavailable
 }
@@ -54,7 +55,7 @@ func (a pendingActivity) isInside(h locking.Held) bool {
 // familyActivities are the pending activities of a run and of its open descendants.
 type familyActivities struct {
 	own, ofDescendants []pendingActivity
-	runsCode           bool // one of the workflows does, and may be about to schedule an activity
+	runsCode           bool // one of these workflows is running code, and may be about to schedule an activity
 }
 
 // waitsOf returns the waits that delay the release of one of the run's holds, or none while its holder is working.
@@ -195,7 +196,8 @@ type callHeader struct {
 			Places int
 		}
 	}
-	// Holds are around the workflow's own activities, and Around is around one that acquires a nested hold.
+	// Holds has the enclosing holds of an ordinary activity, and Around has them for an activity that acquires a nested
+	// hold.
 	Holds, Around struct{ Inside []headerHold }
 }
 
@@ -212,7 +214,8 @@ func parseCallHeader(header *commonpb.Header) (call callHeader) {
 	return call
 }
 
-// needs returns all that an activity needs. published may be nil; only it has the locks that a policy derives.
+// needs returns the locks and limits that an activity needs. published is the wait in its status event, and may be nil.
+// Locks that come from a policy appear only there, and not in the header.
 func (call callHeader) needs(published *notifier.Wait) (waits []deadlock.Wait) {
 	add := func(resource string, permits int) {
 		name := deadlock.Name{Resource: resource, IsLimit: permits > 0}

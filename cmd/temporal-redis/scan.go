@@ -85,7 +85,8 @@ func (w *scanWatcher) scanned() string {
 	return compact(min(scanned, total)) + " of " + compact(total) + " keys"
 }
 
-// isPastDeadline does not use ctx.Err, because a connection can notice the deadline before the context does.
+// isPastDeadline reports whether the deadline of ctx has passed. It does not use ctx.Err, because a
+// connection can notice the deadline before the context does.
 func isPastDeadline(ctx context.Context) bool {
 	deadline, isSet := ctx.Deadline()
 	return isSet && time.Until(deadline) <= 0

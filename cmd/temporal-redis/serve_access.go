@@ -62,9 +62,9 @@ func isLoopback(address string) bool {
 	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }
 
-// requireHost rejects requests for other host names than those of this machine and the given ones. A
-// page on the internet could otherwise point its own name at 127.0.0.1 and read the workflows. /healthz
-// and /readyz respond to all.
+// requireHost rejects requests whose host name is neither a loopback name nor one of the given names. A page on the
+// internet could otherwise point its own name at 127.0.0.1 and read the workflows. /healthz and /readyz respond to
+// all.
 func requireHost(next http.Handler, names []string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostName(r.Host)

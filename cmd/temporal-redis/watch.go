@@ -131,7 +131,7 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err erro
 	return err
 }
 
-// subscriber returns a subscriber that waits for Redis as long as --timeout says, unlike that of the plugin.
+// subscriber returns a subscriber that waits for Redis as long as --timeout says, unlike the plugin's subscriber.
 func (w *watchCommand) subscriber(ctx context.Context, plugin *worker.Plugin) (*notifier.Hub, error) {
 	client, options, err := plugin.Redis(ctx)
 	if err != nil {

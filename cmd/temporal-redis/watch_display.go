@@ -20,8 +20,8 @@ type display interface {
 	Finish() error
 }
 
-// jsonLines is a display that prints one event per line. It writes notices, such as that of an outage, to
-// standard error.
+// jsonLines is a display that prints one event per line. It writes notices, such as the start of an outage, to standard
+// error.
 type jsonLines struct {
 	*screen.Screen
 	out io.Writer

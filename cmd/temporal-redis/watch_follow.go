@@ -19,8 +19,8 @@ const (
 	settleTime = 200 * time.Millisecond
 	// maxBurst is how many events wait for the display, which draws them together.
 	maxBurst = 64
-	// minRedrawInterval is the least time between two tables that events cause. A table costs as much for one new event as
-	// for thousands, because it is built from all tasks.
+	// minRedrawInterval is the least time between two redraws of the table after new events. A table costs as much for
+	// one new event as for thousands, because it is built from all tasks.
 	minRedrawInterval = 100 * time.Millisecond
 )
 

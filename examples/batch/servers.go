@@ -37,7 +37,7 @@ var serverSettings = map[string]string{
 type servers struct {
 	redisURL string
 	provider *mockprovider.Provider
-	temporal client.Client // of the last worker
+	temporal client.Client // the client of the last worker
 	stops    []func()      // in the order of the starts
 }
 

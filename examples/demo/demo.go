@@ -75,7 +75,8 @@ func (d *demo) startProgram(args ...string) error {
 	return nil
 }
 
-// terminateOrder leaves no order without workers on the user's Temporal server.
+// terminateOrder terminates the demo's workflow, so that it does not stay open without workers on the
+// user's Temporal server.
 func (d *demo) terminateOrder() {
 	ctx, cancel := context.WithTimeout(context.Background(), runner.StopTimeout)
 	defer cancel()
@@ -149,7 +150,7 @@ func (d *demo) killRedis(ctx context.Context) error {
 	return d.RestartRedisAfter(ctx, outageTime)
 }
 
-const charges = 3 // of the order
+const charges = 3 // the number of charges in the order
 
 // check compares what happened with what the plugin promises, and prints both.
 func (d *demo) check(ctx context.Context, s *seen, out io.Writer) error {

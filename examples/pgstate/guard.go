@@ -20,8 +20,8 @@ type Claimant interface {
 // fencing token. The caller has lost its lease, perhaps without noticing.
 var ErrStaleFence = errors.New("pgstate: a later lease has already written")
 
-// StaleFenceError is an ErrStaleFence with both fencing tokens: that of the caller's lease and the
-// higher or equal one in the database.
+// StaleFenceError is an ErrStaleFence with both fencing tokens: the token of the caller's lease and
+// the higher or equal one in the database.
 type StaleFenceError struct {
 	Resource      string
 	Fence, Stored uint64

@@ -1,7 +1,7 @@
 package envelope
 
 import (
-	_ "embed" // of the dictionary
+	_ "embed" // for the dictionary
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -32,7 +32,7 @@ var (
 )
 
 const (
-	dictionaryID = 1 // of dictionary1, as stored in a value
+	dictionaryID = 1 // identifies dictionary1 in stored values
 	// s2Limit is the largest value in bytes that gets the dictionary with S2. With a dictionary, S2 finds
 	// nothing to compress beyond that size.
 	s2Limit = 64 << 10

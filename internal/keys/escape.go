@@ -37,8 +37,8 @@ func start(id string) string {
 // the result contains no ':', '@', '{', '}', glob characters, spaces or control characters.
 func Escape(id string) string { return strings.ReplaceAll(url.QueryEscape(id), "+", "%20") }
 
-// Unescape is the inverse of Escape. It returns false for a string that Escape cannot
-// return, so that keys of other programs are not mistaken for those of this module.
+// Unescape is the inverse of Escape. It returns false for a string that Escape cannot return, so that keys of other
+// programs are not mistaken for this module's keys.
 func Unescape(s string) (string, bool) {
 	id, err := url.PathUnescape(s)
 	return id, err == nil && Escape(id) == s

@@ -14,7 +14,7 @@ const (
 	KindOthers   Kind = "others' keys"
 )
 
-// KindOf returns the kind of any key. Those of other namespaces are KindOthers.
+// KindOf returns the kind of any key. Keys of other namespaces are KindOthers.
 func (s Space) KindOf(key string) Kind {
 	name, ours := strings.CutPrefix(key, s.prefix)
 	if !ours {

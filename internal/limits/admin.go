@@ -25,9 +25,9 @@ const (
 	keysPerTrip = 50
 )
 
-// Admin lists and changes limits for on-call. List needs only TIME, GET and ZRANGEBYSCORE. A change also needs
-// WATCH, UNWATCH, MULTI, EXEC, SET and DEL, so Redis denies it to a user that may only read. Errors wrap ErrInvalid, or
-// are those of package rediserr. It is safe for concurrent use.
+// Admin lists and changes limits for operators. List needs only TIME, GET and ZRANGEBYSCORE. A change also needs WATCH,
+// UNWATCH, MULTI, EXEC, SET and DEL, so Redis denies it to a user that may only read. Errors wrap ErrInvalid, or come
+// from package rediserr. It is safe for concurrent use.
 type Admin struct {
 	client redis.UniversalClient
 	space  keys.Space
@@ -62,9 +62,8 @@ func (c Change) setting(value int, now millis) setting {
 	return s
 }
 
-// Set overrides those values of a limit that are not 0 in to. An earlier override of the other value stays, and so
-// does a pause. When a temporary change ends, what is left of an earlier one applies again. No worker has to use the
-// name yet.
+// Set overrides a limit with the nonzero fields of to. An earlier override of the other value stays, and so does a
+// pause. When a temporary change ends, what is left of an earlier one applies again. No worker has to use the name yet.
 func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
 	if err := errors.Join(checkID(id), checkOverride(id, to), c.check()); err != nil {
 		return fmt.Errorf("limits: set: %w", err)
@@ -225,7 +224,7 @@ func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.
 	}
 }
 
-// valueOf returns "" for a key that is missing or has another type, as clock.lua does.
+// valueOf returns the reply to a GET, or "" for a key that is missing or has another type, as clock.lua does.
 func valueOf(get *redis.StringCmd) (string, error) {
 	value, err := get.Result()
 	if errors.Is(err, redis.Nil) || rediserr.IsWrongType(err) {

@@ -16,7 +16,7 @@ type budget struct {
 // charges are numbers of tokens. As floats, their sums cannot overflow.
 type charges struct{ spent, expected float64 }
 
-// setRate converts the time of a debt, so that it stays the same number of tokens.
+// setRate changes the rate, and recomputes when the debt is paid off. The number of tokens owed does not change.
 func (b *budget) setRate(rate int, now time.Time) {
 	if rate == b.rate {
 		return
@@ -28,12 +28,13 @@ func (b *budget) setRate(rate int, now time.Time) {
 	}
 }
 
-// debt is in tokens. It is negative for those that are saved up.
+// debt returns the number of tokens owed. It is negative if tokens are saved up.
 func (b *budget) debt(now time.Time) float64 { return b.tokensIn(max(b.paidAt.Sub(now), -Burst)) }
 
 func (b *budget) tokensIn(d time.Duration) float64 { return d.Minutes() * float64(b.rate) }
 
-// timeFor is bounded by the distance between a full budget and the deepest debt.
+// timeFor returns how long the budget needs to earn the tokens. The result is capped at the time from the deepest debt
+// to a full budget.
 func (b *budget) timeFor(tokens float64) time.Duration {
 	const most = float64(MaxDelay + Burst)
 	if b.rate == 0 {
@@ -53,7 +54,7 @@ func (b *budget) charge(c charges, now time.Time) {
 	b.paidAt = now.Add(min(max(debt, -Burst), MaxDelay))
 }
 
-// add charges the copy now, and the original with the next batch.
+// add charges tokens to this process's copy of the budget now, and queues them for the next batch that goes to Redis.
 func (b *budget) add(c charges, now time.Time) {
 	b.charge(c, now)
 	const most = 1e15 // every Lua can parse that

@@ -2,16 +2,17 @@ package limits
 
 import "time"
 
-// censusDelay is how long after a change every worker has stopped to take the permits from before it. A worker that
-// has had no news for staleAfter starts nothing.
+// censusDelay is how long after a change of a limit no worker still acquires permits under the old value. That is
+// certain because a worker starts nothing once it has had no reply from Redis for staleAfter.
 const censusDelay = 3 * staleAfter
 
-// census finds out how many of the permits of a past override are still held. Counting up to its peak costs Redis a
-// read for each permit, in each request. But no worker takes those permits any more, so the highest one that a request
-// has found is as far as later requests have to count. A census holds until the overrides change.
+// census tracks the highest permit that is still held after a limit was lowered. Without it, each request would have
+// to read all permits up to the limit's highest recent value. No worker takes those permits any more, so later
+// requests only have to read up to the highest one that an earlier request has found. A census is valid until the
+// overrides change.
 type census struct {
-	version string // of the overrides
-	setAt   millis // of the concurrency that applies; 0 for the code's
+	version string // the version of the overrides for which the census is valid
+	setAt   millis // when the concurrency was overridden; 0 if the code's value applies
 	since   time.Time
-	highest int // that may still be held
+	highest int // the highest permit that may still be held
 }

@@ -34,10 +34,10 @@
 // the number of names costs Redis nothing. While its process gets no permits, a View runs the script half as often.
 // A View whose names have not been used for a minute sends nothing.
 //
-// Spend and Backoff take effect in the View immediately, and start the next sync, which carries them. Spent
-// tokens travel in numbered batches. A batch is sent again until Redis confirms it, and Redis charges it once.
-// A permit must not travel faster than that news. So its holder calls Flush before the release, and the next one
-// calls Sync after the grant.
+// Spend and Backoff take effect in the View immediately, and start the next sync, which carries them. Spent tokens
+// travel in numbered batches. A batch is sent again until Redis confirms it, and Redis charges it once. The next holder
+// of a permit has to know of these charges before it starts. So a permit's holder calls Flush before the release, and
+// the next one calls Sync after the grant.
 //
 // A View that has had no reply for a second reports Unavailable for every limit, because it could be missing a
 // pause. If Redis denies the script, the View logs that and continues with what it knows: the code's values,

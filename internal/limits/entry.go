@@ -2,7 +2,7 @@ package limits
 
 import "time"
 
-// entry is what a View has of one name.
+// entry is what a View knows about one limit or lock.
 type entry struct {
 	base   Values // the highest concurrency that a caller has given lately, with its rate
 	baseAt time.Time
@@ -16,7 +16,8 @@ type entry struct {
 	reported summary       // what the listeners know
 }
 
-// summary has what closes State.Changed. It does not depend on the caller's base values.
+// summary has the values whose change closes the channel State.Changed. It does not depend on the
+// caller's base values.
 type summary struct {
 	concurrency, highest int
 	reason               Reason
@@ -29,7 +30,7 @@ func (e *entry) noteBase(base Values, now time.Time) {
 	}
 }
 
-// hasNews reports whether this process has spent or backed off something that Redis may not have.
+// hasNews reports whether this process has a Spend or a Backoff that Redis may not have received.
 func (e *entry) hasNews(now time.Time) bool {
 	return e.budget.hasUnconfirmedSpending() || e.backoff.After(now)
 }

@@ -17,12 +17,12 @@ const (
 	maxIdentities = 16
 )
 
-// known is what outlives a report: that a task queue has a limit, or that one of its pollers obeys it. Its JSON is a
-// member of a sorted set, whose score is its expiry.
+// known is a fact that Redis keeps after a worker's report has expired: that a task queue has a limit, or that one of
+// its pollers obeys it. Its JSON is a member of a sorted set, whose score is its expiry.
 type known struct {
 	Queue    string `json:"queue"`
-	Base     Values `json:"base,omitzero"`      // of a limit
-	Identity string `json:"identity,omitempty"` // of a poller
+	Base     Values `json:"base,omitzero"`      // set if the fact is about a limit
+	Identity string `json:"identity,omitempty"` // set if the fact is about a poller
 }
 
 func (k known) memory() time.Duration {

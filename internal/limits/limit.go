@@ -68,14 +68,15 @@ const (
 
 // State is what applies to a limit now.
 type State struct {
-	// Values are the code's, after overrides.
+	// Values are the numbers in the workers' code, with an operator's overrides applied.
 	Values
 	// Highest is the highest permit that a holder may have, for locking.WithHighestPlace. It is at least Concurrency.
 	Highest int
-	// Reason is that of the latest of the three times, or Open if all have passed.
+	// Reason is why nothing may start: a pause, a backoff or the budget's debt, whichever ends last. It is Open if none
+	// applies.
 	Reason Reason
-	// NotBefore is that time, on this machine's clock. It is zero if the limit is Open, and if the end is unknown:
-	// Unavailable, or Paused until a reset. A refund or a reset can end the wait sooner.
+	// NotBefore is when the Reason ends, on this machine's clock. It is zero if the limit is Open, and if the end is
+	// unknown: Unavailable, or Paused until a reset. A refund or a reset can end the wait sooner.
 	NotBefore time.Time
 	// Debt is the number of tokens by which the budget is overdrawn, or 0.
 	Debt int

@@ -11,7 +11,8 @@ import (
 )
 
 // Lister lists limits with their holders. The reports of workers name nearly all limits, whose permits can then be read
-// directly. Only a scan finds the other permits: those of sleeping workflows, and of programs that acquire permits themselves.
+// directly. Only a scan finds the other permits: the ones held by sleeping workflows, or by programs that acquire
+// permits themselves.
 type Lister struct {
 	// Reports is Admin.List.
 	Reports func(ctx context.Context, only ...ID) ([]Status, error)
@@ -62,7 +63,8 @@ func (l Lister) listAll(ctx context.Context, reported []Status) ([]Status, error
 	return WithHolders(reported, permits), nil
 }
 
-// listOnly scans only if a direct read finds no use of the limits, or if a limit is too large for that read.
+// listOnly lists the limits with the given ids. It scans only if a direct read finds no use of the limits, or if a
+// limit is too large for that read.
 func (l Lister) listOnly(ctx context.Context, reported []Status, ids []ID) ([]Status, error) {
 	sizes := sizesOf(reported, nil)
 	for _, id := range ids {

@@ -53,7 +53,8 @@ func (l listing) addReport(r report) {
 	}
 }
 
-// addKnown follows addReports. members are sorted by their expiry.
+// addKnown adds the queue limits and pollers that Redis remembers beyond the workers' reports. Call
+// it after addReports. members are sorted by their expiry.
 func (l listing) addKnown(members []redis.Z) {
 	for _, member := range members {
 		var k known
@@ -84,7 +85,8 @@ func (l listing) addBackoffs(ends map[string]millis) {
 	}
 }
 
-// addOverrides needs the base values, so it follows addReports and addKnown.
+// addOverrides adds what operators have set. It needs the values in the workers' code, so call it
+// after addReports and addKnown.
 func (l listing) addOverrides(overrides map[string]override) {
 	for id, o := range overrides {
 		if !o.inForce(l.now) {
@@ -96,7 +98,8 @@ func (l listing) addOverrides(overrides map[string]override) {
 	}
 }
 
-// addPeaks follows addOverrides. The peak of a past override does not make a limit listed.
+// addPeaks adds the highest recent concurrency to the limits that are already listed. Call it after
+// addOverrides.
 func (l listing) addPeaks(overrides map[string]override) {
 	for id, s := range l.byID {
 		o := overrides[id]

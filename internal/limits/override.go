@@ -15,7 +15,7 @@ type millis int64
 
 func millisOf(t time.Time) millis { return millis(t.UnixMilli()) }
 
-// time returns the zero time for 0.
+// time converts m to a time.Time. It returns the zero time for 0.
 func (m millis) time() time.Time {
 	if m == 0 {
 		return time.Time{}
@@ -86,7 +86,8 @@ func (o override) apply(base Values, now millis) (values Values, highest int) {
 	return values, max(highest, values.Concurrency)
 }
 
-// dropEnded puts the settings that apply first, where version 0.5.0 finds them.
+// dropEnded replaces each expired setting with the one that applies now. Version 0.5.0 needs that, because
+// it ignores setting.Then.
 func (o *override) dropEnded(now millis) {
 	o.Concurrency, o.Tokens, o.Pause = o.Concurrency.at(now), o.Tokens.at(now), o.Pause.at(now)
 }
@@ -108,7 +109,7 @@ func (o *override) setConcurrency(to setting, highestBase int) {
 	}
 }
 
-// pause never shortens a pause.
+// pause sets the pause, unless the present one lasts longer.
 func (o *override) pause(to setting) {
 	if to.Until == 0 || !o.Pause.appliesAt(to.Until) {
 		o.Pause = to
@@ -129,7 +130,7 @@ type table[T any] struct {
 	entries map[string]T // by ID.String
 }
 
-// versionLen is also in clock.lua.
+// versionLen is the length of a table's version. clock.lua has the same number.
 const versionLen = 16
 
 func newVersion() string { return rand.Text()[:versionLen] }
@@ -140,7 +141,8 @@ func (t table[T]) text() string {
 	return newVersion() + string(text)
 }
 
-// parseTable takes a value that it cannot read for an empty table. The next change replaces it.
+// parseTable decodes a stored table. An unreadable value counts as an empty table, which the next change
+// replaces.
 func parseTable[T any](stored string) table[T] {
 	t := table[T]{version: stored[:min(len(stored), versionLen)]}
 	if json.Unmarshal([]byte(stored[len(t.version):]), &t.entries) != nil || t.entries == nil {

@@ -19,7 +19,7 @@ type Preview struct {
 	list    func(context.Context) ([]Status, error)
 	missing atomic.Pointer[scan] // the scan that the last result lacks, or nil
 
-	err     error // of the last call of list
+	err     error // the error of the last call of list
 	backoff time.Duration
 	retryAt time.Time
 }
@@ -54,5 +54,5 @@ func (p *Preview) ScanFailed() bool {
 	return missing != nil && missing.hasFailed()
 }
 
-// AwaitScan waits for the scan that a partial result lacks, and returns its error or that of ctx.
+// AwaitScan waits for the scan that a partial result lacks, and returns its error or ctx's error.
 func (p *Preview) AwaitScan(ctx context.Context) error { return p.missing.Load().await(ctx) }

@@ -74,14 +74,14 @@ func (r *replica) summarize(id ID, e *entry, now time.Time) summary {
 	return summary{concurrency: s.Concurrency, highest: s.Highest, reason: s.Reason, paced: s.Paced}
 }
 
-// notify closes the entry's channel if its listeners know something else than what applies now.
+// notify closes the entry's channel if the limit's state has changed since its listeners last read it.
 func (r *replica) notify(id ID, e *entry, now time.Time) {
 	if e.changed != nil && r.summarize(id, e, now) != e.reported {
 		e.wake()
 	}
 }
 
-// notifyAll is notify for all names.
+// notifyAll wakes the listeners of each limit whose state has changed.
 func (r *replica) notifyAll(now time.Time) {
 	for id, e := range r.entries {
 		r.notify(id, e, now)

@@ -1,7 +1,7 @@
 package limits
 
 import (
-	_ "embed" // of the script
+	_ "embed" // for the Lua script
 	"encoding/json"
 	"strings"
 
@@ -26,7 +26,7 @@ type usage struct {
 	Oldest  millis `json:"oldest,omitempty"` // when the oldest waiter began to wait
 
 	Starts     starts   `json:"starts,omitempty"`
-	Identities []string `json:"identities,omitempty"` // of the process's pollers
+	Identities []string `json:"identities,omitempty"` // the identities of the process's pollers
 }
 
 // parseReport decodes a stored report. With ids, it decodes only their usages, which it finds by their JSON keys. Decoding

@@ -28,13 +28,13 @@ const (
 // concurrent use.
 type Reporter struct {
 	view    *View
-	process string // for people
+	process string // the name of this process, as operators see it
 
 	mu      sync.Mutex
 	tallies map[ID]*tally // each lasts as long as the View's entry
 }
 
-// tally is what a Reporter has of one name.
+// tally holds a Reporter's waiters, starts and pollers for one limit or lock.
 type tally struct {
 	waiters    map[string]*waiter
 	starts     starts

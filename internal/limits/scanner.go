@@ -24,7 +24,7 @@ type Scanner struct {
 	isRunning bool
 	due       time.Time
 	backoff   time.Duration // 0 after a success
-	permits   []Permit      // of the last successful scan
+	permits   []Permit      // the result of the last successful scan
 	isCurrent bool          // no scan has failed or been left out since then
 }
 

@@ -104,14 +104,14 @@ type Holder struct {
 // Backlog is what Temporal knows of the activities in a task queue. Its numbers are approximate.
 type Backlog struct {
 	Count int
-	Age   time.Duration // of the oldest
+	Age   time.Duration // how long the oldest activity has waited
 	// ArrivalsPerMinute and StartsPerMinute cover the last 30 s.
 	ArrivalsPerMinute, StartsPerMinute float64
 	// LastPolls has the time of the last poll of each worker that polls now, by its identity.
 	LastPolls map[string]time.Time
 }
 
-// Describer returns the backlog of a task queue. private.Of returns that of a *worker.StatusSource.
+// Describer returns the backlog of a task queue. private.Of returns the Describer of a *worker.StatusSource.
 type Describer func(ctx context.Context, namespace, taskQueue string) (Backlog, error)
 
 // Override is one thing that an operator has set.
@@ -156,7 +156,7 @@ type Permit struct {
 	ID
 	Holder
 	Number      int
-	Concurrency int // that its holder knows
+	Concurrency int // the size of the limit, as the holder knows it
 }
 
 // WithHolders returns the limits of Admin.List with their holders, and without the locks. It adds the limits that

@@ -42,7 +42,7 @@ const (
 // syncer runs sync.lua for a View, one request at a time.
 type syncer struct {
 	*View
-	number      int  // of the last batch of charges
+	number      int  // the number of the last batch of charges
 	unconfirmed bool // Redis has not confirmed that batch; it does not change until then
 }
 
@@ -78,7 +78,8 @@ func (s *syncer) syncUntil(ctx context.Context) {
 	}
 }
 
-// isOutage reports whether Redis serves nobody of this process, as opposed to rejecting this script.
+// isOutage reports whether err means that this process cannot use Redis at all, and not only that Redis rejects this
+// script.
 func isOutage(err error) bool {
 	return errors.Is(err, rediserr.ErrUnavailable) || errors.Is(err, rediserr.ErrClosed) || rediserr.IsShutOut(err)
 }
@@ -194,7 +195,7 @@ func (s *syncer) beginBatch() {
 	}
 }
 
-// accept takes over a reply of sync.lua.
+// accept updates the View with a reply of sync.lua.
 func (s *syncer) accept(req request, reply []string) error {
 	const firstBudget, perBudget, unchanged = 3, 3, "="
 	now := time.Now()
@@ -256,7 +257,7 @@ func (s *syncer) continueAlone(err error) {
 	s.notifyAll(now)
 }
 
-// parseMicros returns a time long ago for a text that is no number.
+// parseMicros parses a Unix time in microseconds. A text that is not a number gives a time long ago.
 func parseMicros(text string) time.Time {
 	micros, _ := strconv.ParseInt(text, 10, 64)
 	return time.UnixMicro(micros)

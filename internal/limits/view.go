@@ -40,7 +40,7 @@ type View struct {
 	stop    context.CancelFunc
 	stopped chan struct{}
 
-	mu sync.Mutex // is locked before that of the Reporter
+	mu sync.Mutex // lock it before the Reporter's mutex
 	replica
 	nextSync chan struct{} // is closed when the sync that begins next has ended; nil while nobody waits for that
 }
@@ -86,8 +86,8 @@ func (v *View) State(id ID, base Values) State {
 	return state
 }
 
-// Read is State, but waits while the Reason is Unavailable. So it does no I/O while the View is in use and Redis
-// responds. It returns the error of ctx, or rediserr.ErrClosed.
+// Read returns the state of a limit. Unlike State, it waits while the Reason is Unavailable. So it does no I/O while
+// the View is in use and Redis responds. It returns the error of ctx, or rediserr.ErrClosed.
 func (v *View) Read(ctx context.Context, id ID, base Values) (State, error) {
 	for {
 		state := v.State(id, base)

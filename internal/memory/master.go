@@ -21,7 +21,7 @@ const (
 
 // Master is the memory of one master. It is safe for concurrent use.
 type Master struct {
-	// Address is that of a Cluster's master, and "" without a Cluster.
+	// Address is the master's host:port in a Cluster, and "" without a Cluster.
 	Address string
 	// Client sends commands to this master only.
 	Client redis.UniversalClient
@@ -33,12 +33,12 @@ type Master struct {
 
 	mu            sync.Mutex
 	usage         Usage
-	hasNoLimit    bool  // a reading has found that, so writes need not cause further ones
-	written       int64 // bytes
-	writtenAtRead int64 // written, at the start of the last reading
+	hasNoLimit    bool  // a reading has found no memory limit, so writes need not cause further readings
+	written       int64 // the bytes that this process has written
+	writtenAtRead int64 // the value of written at the start of the last reading
 
-	filledAt      time.Time // of the reading that last crossed HoldFrom upward
-	writtenAtRoom int64     // written, at the last reading below HoldFrom
+	filledAt      time.Time // when a reading last showed the memory rising to HoldFrom
+	writtenAtRoom int64     // the value of written at the last reading below HoldFrom
 }
 
 // Last returns the last reading. It does not block.
@@ -51,7 +51,8 @@ func (m *Master) Last() Usage {
 	return m.usage
 }
 
-// Current is Last, but it reads the memory first if the process has written much since the last reading.
+// Current returns the memory in use. It takes a new reading only if the process has written much since the last
+// reading.
 func (m *Master) Current(ctx context.Context) Usage {
 	usage := m.Last()
 	allowed := usage.Bytes(unseenShare)
@@ -93,7 +94,7 @@ func (m *Master) Read(ctx context.Context) Usage {
 	return m.Last()
 }
 
-// IsUnsupported reports whether Redis serves, but does not run a command for this user.
+// IsUnsupported reports whether err means that Redis is available, but does not run the command for this user.
 func IsUnsupported(ctx context.Context, err error) bool {
 	class := rediserr.Classify(ctx, err)
 	return rediserr.IsReply(err) && !rediserr.IsShutOut(err) && (class == rediserr.Denied || class == rediserr.Permanent)

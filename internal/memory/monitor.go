@@ -107,7 +107,7 @@ func (m *Monitor) fullest() (fullest *Master) {
 	return fullest
 }
 
-// awaitNextReading reports false if the monitor has stopped.
+// awaitNextReading waits until the next reading is due. It returns false if the monitor has stopped.
 func (m *Monitor) awaitNextReading() bool {
 	select {
 	case <-m.outdated:

@@ -8,7 +8,7 @@ import (
 	"unicode"
 )
 
-// units are those of redis.conf, and the binary ones of Kubernetes and of cloud consoles.
+// units has the size units of redis.conf, and the binary units of Kubernetes and of cloud consoles.
 var units = map[string]float64{
 	"": 1, "b": 1,
 	"k": 1e3, "kb": 1 << 10, "ki": 1 << 10, "kib": 1 << 10,

@@ -4,7 +4,7 @@
 // and whenever it has written 1 % of the limit, or 0.25 % from PackFrom on. It decides nothing. Package notifier reclaims
 // the memory of events, and package payloads stops storing.
 //
-// Not for deciding whether Redis serves: package health does that.
+// Not for deciding whether Redis is available: package health does that.
 package memory
 
 import (

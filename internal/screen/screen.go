@@ -39,12 +39,12 @@ type Options struct {
 type Screen struct {
 	options Options
 	out     io.Writer
-	size    func() (width, height int) // of the terminal; nil if out is none
+	size    func() (width, height int) // returns the terminal's size; nil if out is not a terminal
 	color   bool
 
 	// What there is to show.
 	board          board
-	causes         view.Causes         // of the errors on the board
+	causes         view.Causes         // caches the causes of the errors on the board
 	all            []*notifier.Summary // see SetWorkflows
 	absent         string              // the note of workflows without an event
 	outage         notifier.Outage
@@ -52,8 +52,8 @@ type Screen struct {
 
 	// What was shown last.
 	drawn      []string     // the lines of the table as it is on the terminal
-	drawnWidth int          // of the terminal at that time
-	shown      []*view.Fold // the workflows of all that have a row in it
+	drawnWidth int          // the terminal's width when the table was drawn
+	shown      []*view.Fold // the workflows that have a row in the drawn table
 	printed    time.Time    // the time in the last line
 	// obstacles has, by workflow id, the result of obstacleOf that the last line about it reported.
 	obstacles map[string]string
@@ -130,7 +130,8 @@ func (s *Screen) NoWorker(workflowID, queue string) error {
 	return s.write(s.noteObstacles())
 }
 
-// noteObstacles returns a line for each workflow that something else holds up than at the last call. No event reports that.
+// noteObstacles returns a line for each workflow whose obstacle (see obstacleOf) has changed since the last call. No
+// event reports such a change.
 func (s *Screen) noteObstacles() (lines string) {
 	if s.IsTable() || s.options.All {
 		return ""
@@ -173,7 +174,8 @@ func (s *Screen) Refresh(outage notifier.Outage, temporalErr error) error {
 	return s.write(lines)
 }
 
-// Finish prints whole errors below the last table. Lines have had them already.
+// Finish prints whole errors below the last table. Without a table it prints nothing, because the lines have shown the
+// whole errors.
 func (s *Screen) Finish() error {
 	if !s.IsTable() {
 		return nil
@@ -205,7 +207,7 @@ func (s *Screen) wholeErrors() (errs []string) {
 // write writes the lines or, on a terminal, draws the table instead.
 func (s *Screen) write(lines string) error {
 	if s.IsTable() {
-		if len(s.causes) > 2*s.board.countTasks() { // most are of earlier attempts or runs
+		if len(s.causes) > 2*s.board.countTasks() { // most cached causes belong to earlier attempts or runs
 			clear(s.causes)
 		}
 		return s.print(s.redrawn())
@@ -229,7 +231,8 @@ func (s *Screen) shows(statuses ...notifier.Status) bool {
 	return len(s.options.Only) == 0 || slices.ContainsFunc(statuses, isChosen)
 }
 
-// showsRow reports whether the filter lets a row through. summary returns that of the row's workflow, which reads all its tasks.
+// showsRow reports whether the filter lets a row through. summary returns the Summary of the row's workflow. It is a
+// function, because computing a Summary reads all tasks.
 func (s *Screen) showsRow(r taskRow, summary func() *notifier.Summary) bool {
 	return s.shows(s.stateOf(r).Status) || s.shows(s.derivedStatus(r, summary))
 }
@@ -251,7 +254,7 @@ func (s *Screen) derivedStatus(r taskRow, summary func() *notifier.Summary) noti
 	return ""
 }
 
-// Passes is Past for one event. It reports whether the filter lets the event through.
+// Passes applies an event without showing it, and reports whether the filter lets the event through.
 func (s *Screen) Passes(ev notifier.Event) bool {
 	w := s.board.workflow(ev.WorkflowID)
 	task, _ := w.Apply(ev)
@@ -267,7 +270,8 @@ func (s *Screen) lineFor(ev *notifier.Event, r taskRow, changed bool) string {
 	case ev.Kind == notifier.KindGap:
 		return s.line("GAP", "some events were lost", "", ev.Time)
 	case ev.Snapshot && ev.Kind == notifier.KindStatus && !ev.EarlierRun:
-		// The row's first line. It is no change if Past has brought the state before.
+		// This is the row's first line. Print it even without a change, because Past may have applied the same state
+		// silently.
 		return s.rowLine(r, s.noteWithPastOf(r, ev.Time), ev.Time)
 	case changed:
 		return s.rowLine(r, s.noteOf(r, ev.Time), ev.Time)
@@ -299,7 +303,7 @@ func (s *Screen) rowLine(r taskRow, note string, at time.Time) string {
 func (s *Screen) noticeLine(text string) string { return s.line("--", text, "", time.Now()) }
 
 // line formats a line. Events of several processes arrive out of order, and their clocks differ, so line corrects a
-// time that is in the future, or before that of the line above.
+// time that is in the future, or before the time in the line above.
 func (s *Screen) line(status, name, note string, at time.Time) string {
 	if now := time.Now(); at.After(now) {
 		at = now

@@ -18,7 +18,7 @@ func (s *Screen) taskTable(limit int, now time.Time) table {
 	all := s.taskRows()
 	shown := mostImportant(all, limit)
 	t := table{rows: []row{titlesOf("TASK", taskColumns)}, hidden: len(all) - len(shown)}
-	var above *notifier.Workflow // of the last row of a workflow
+	var above *notifier.Workflow // the workflow whose own row was added last
 	for _, r := range shown {
 		r.behindLimit = view.IsBehindLimit(s.stateOf(r))
 		next := row{name: r.name(), cells: cellsOf(r, taskColumns, now)}
@@ -93,7 +93,7 @@ func (s *Screen) taskRows() (rows []taskRow) {
 	return rows
 }
 
-// rowsOf returns the row of a workflow, and those of its tasks or their groups.
+// rowsOf returns the row of a workflow, and the rows of its tasks or their groups.
 func (s *Screen) rowsOf(w *notifier.Workflow) []taskRow {
 	rows := []taskRow{{workflow: w}}
 	batch := view.BatchOf(w, s.conditions())
@@ -151,7 +151,7 @@ func (r taskRow) rank() int {
 
 func (r taskRow) isWorkflow() bool { return r.task == nil && r.group == nil }
 
-// state returns the state of the row; for a group, that of its first task.
+// state returns the state of the row; for a group, the state of its first task.
 func (r taskRow) state() notifier.State {
 	switch {
 	case r.group != nil:
@@ -181,7 +181,7 @@ func (s *Screen) stateOf(r taskRow) notifier.State {
 	return s.conditions().Task(state)
 }
 
-// nameOf returns the name of a row, with that of its workflow if there are several.
+// nameOf returns the name of a row, preceded by its workflow's id if the screen shows several workflows.
 func (s *Screen) nameOf(r taskRow) string {
 	if s.options.Many && !r.isWorkflow() {
 		return r.workflow.ID + "/" + r.name()
@@ -212,7 +212,8 @@ func (s *Screen) noteOf(r taskRow, now time.Time) string {
 	return r.workflow.Note().Describe(now)
 }
 
-// noteWithPastOf is noteOf with the last earlier failure of a task, unless the task has failed again.
+// noteWithPastOf returns the note of a row, together with the task's previous failure, unless the task has failed
+// again.
 func (s *Screen) noteWithPastOf(r taskRow, now time.Time) string {
 	note := s.noteOf(r, now)
 	if r.task == nil || r.task.Status.Failure() {
@@ -237,7 +238,7 @@ func (s *Screen) noteWithPastOf(r taskRow, now time.Time) string {
 // error share a line.
 func (s *Screen) errorsOf(w *notifier.Workflow) (errs []string) {
 	var texts []string
-	names := make(map[string][]string) // of tasks, by text
+	names := make(map[string][]string) // the names of the tasks, by error text
 	for _, task := range w.Tasks {
 		own := view.EarlierFailures(task)
 		if task.Status.Failure() && task.Reason != "" {

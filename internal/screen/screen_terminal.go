@@ -49,7 +49,7 @@ type row struct {
 	indent string
 	name   string
 	status notifier.Status
-	cells  []string // of its columns
+	cells  []string // one for each column
 	note   string
 	// waitsFor replaces a note that does not fit, so that the name of a lock or limit stays visible.
 	waitsFor string
@@ -100,7 +100,7 @@ func (s *Screen) redrawn() string {
 	}
 	for i, line := range lines {
 		if resized || i >= len(s.drawn) || line != s.drawn[i] {
-			// It is erased before it is written, not after: the cursor stays on the last character of a full line.
+			// A line is erased before it is written, not after: the cursor stays on the last character of a full line.
 			drawing.WriteString(eraseRight + line)
 		}
 		drawing.WriteString("\n")
@@ -145,7 +145,7 @@ func (s *Screen) fitted(width, height int, now time.Time) []string {
 
 // layout says how much room the parts of each row get.
 type layout struct {
-	width       int // of the terminal
+	width       int // the width of the terminal
 	nameWidth   int
 	cellWidths  []int
 	statusWidth int
@@ -263,7 +263,7 @@ func wrap(text string, width, limit int) (lines []string) {
 // printable replaces control characters, which could move the cursor: events come over the network.
 func printable(s string) string {
 	replaced := strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) || unicode.Is(unicode.Join_Control, r) { // of emoji, and of scripts that join letters
+		if unicode.IsPrint(r) || unicode.Is(unicode.Join_Control, r) { // joiners are part of emoji, and of some scripts
 			return r
 		}
 		return '?'

@@ -25,7 +25,7 @@ const LastRelease = "0.13.0"
 // fleetWindow is how many minor releases before this version may run in one fleet with it.
 const fleetWindow = 3
 
-// MayShareFleet reports whether workers of a release may run beside those of this version.
+// MayShareFleet reports whether workers of a release may run beside workers of this version.
 func MayShareFleet(version string) bool {
 	newerMinors := make(map[int]bool)
 	for other := range Releases {

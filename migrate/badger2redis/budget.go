@@ -26,7 +26,7 @@ type budget struct {
 	to      *destination
 	mu      sync.Mutex               // guards the counts of add
 	masters map[string]*masterBudget // by address
-	entries int                      // that need memory
+	entries int                      // how many entries need memory
 }
 
 // masterBudget is the part of a budget for one master, in bytes.
@@ -36,7 +36,7 @@ type masterBudget struct {
 	Room    int64  `json:"room_bytes"`
 	Needed  int64  `json:"needed_bytes"`
 
-	stopAt int64 // memory in use
+	stopAt int64 // the memory in use at which the copy stops
 }
 
 // newBudget reads the room on each master.
@@ -114,7 +114,7 @@ func (b *budget) batchBytes() int {
 // checkNeed returns errNoRoom unless the entries fit on each master.
 func (b *budget) checkNeed() error {
 	var tightest *masterBudget
-	fitting := 1.0 // share of the entries
+	fitting := 1.0 // the share of the entries that fits
 	for _, master := range b.masters {
 		if share := float64(master.Room) / float64(master.Needed); master.Limit > 0 && master.Needed > 0 && share < fitting {
 			tightest, fitting = master, share

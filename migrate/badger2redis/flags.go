@@ -12,7 +12,7 @@ import (
 type settings struct {
 	source            string
 	temporalNamespace string
-	namespace         string // of the keys
+	namespace         string // the prefix of the Redis keys
 	onConflict        string
 	ttl               time.Duration
 	newest            int // 0: all entries

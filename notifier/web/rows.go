@@ -50,10 +50,10 @@ func (sent sentParts) update(now parts) (changed sentParts) {
 	return changed
 }
 
-// listState reports how far the page can be trusted.
+// listState tells the web UI whether the list is complete and current.
 type listState struct {
 	Loaded    bool `json:"loaded"`
-	Workflows int  `json:"workflows"` // whatever the query
+	Workflows int  `json:"workflows"` // all workflows, regardless of the query
 	// During an outage the page shows "Redis unavailable since", AwaySince, and Away.
 	AwaySince time.Time `json:"away_since,omitzero"`
 	Away      string    `json:"away,omitempty"`

@@ -94,7 +94,7 @@ func endOf(run *notifier.Run) time.Time { return run.Until(time.Time{}) }
 type section struct {
 	Title string   `json:"title"`
 	Total int      `json:"total"` // without folded children
-	More  int      `json:"more"`  // of these, beyond the limit
+	More  int      `json:"more"`  // how many of Total have no row, because of the limit
 	IDs   []string `json:"ids"`
 }
 
@@ -241,7 +241,7 @@ func (l *lister) addTop(to *section, w *view.Fold) {
 	}
 }
 
-// add adds the row of a workflow to a section, and below it those of its children if they are unfolded.
+// add adds the row of a workflow to a section, and below it the rows of its children if they are unfolded.
 func (l *lister) add(to *section, w *notifier.Summary, depth int) *workflowRow {
 	row := new(rowOf(w, l.now))
 	children := l.children[w.ID]

@@ -41,7 +41,7 @@ type headRow struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// batchRow is a view.Batch.
+// batchRow is the JSON form of a view.Batch.
 type batchRow struct {
 	Headline string     `json:"headline"`
 	Finished int        `json:"finished"`
@@ -49,19 +49,19 @@ type batchRow struct {
 	Groups   []groupRow `json:"groups"`
 }
 
-// groupRow is a view.Group.
+// groupRow is the JSON form of a view.Group.
 type groupRow struct {
 	Key    string          `json:"key"`
 	Status notifier.Status `json:"status"`
 	Note   string          `json:"note,omitempty"`
 	Folded bool            `json:"folded,omitempty"`
-	Tasks  []int           `json:"tasks"` // the N of their parts
+	Tasks  []int           `json:"tasks"` // the N in the name of each task's part, "task N"
 	// WaitsSince is when the longest wait began, if the tasks wait. Partial means that it may have begun earlier.
 	WaitsSince time.Time `json:"waits_since,omitzero"`
 	Partial    bool      `json:"partial,omitempty"`
 }
 
-// taskRow is a notifier.Task.
+// taskRow is the JSON form of a notifier.Task.
 type taskRow struct {
 	Name         string             `json:"name"`
 	ActivityType string             `json:"activity_type,omitempty"`
@@ -80,7 +80,7 @@ type taskRow struct {
 	Partial bool `json:"partial,omitempty"`
 }
 
-// spanRow is a notifier.Span.
+// spanRow is the JSON form of a notifier.Span.
 type spanRow struct {
 	Status  notifier.Status `json:"status"`
 	For     string          `json:"for,omitempty"` // what it waits for

@@ -103,7 +103,7 @@ func Copies(r *rand.Rand, templates []*Config, n int) []*Config {
 
 const alphabet = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
-// ID returns a random id that is as long as those of Compozy.
+// ID returns a random id that is as long as Compozy's ids.
 func ID(r *rand.Rand) string {
 	var id [27]byte
 	for i := range id {

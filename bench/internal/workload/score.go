@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Score compares the times at which the tasks have started with those of IdealStarts. It is the ratio of the mean waits
-// of the group for which that ratio is highest, so 1 is ideal.
+// Score compares the times at which the tasks have started with the times from IdealStarts. It is the ratio of the mean
+// waits of the group for which that ratio is highest, so 1 is ideal.
 //
 // Both means get the longest duration and a second added. No scheduler interrupts an activity, so it is chance whether
 // a task arrives just before or just after a long one has started.

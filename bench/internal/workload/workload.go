@@ -1,5 +1,5 @@
-// Package workload generates activities that compete for locks and limits, and scores their waits against those of an
-// ideal scheduler. It does no I/O.
+// Package workload generates activities that compete for locks and limits, and scores their waits against the waits
+// under an ideal scheduler. It does no I/O.
 package workload
 
 import (
@@ -87,7 +87,7 @@ func (w *Workload) newGroup(r *rand.Rand, priority int) Task {
 	return task
 }
 
-// add varies the duration, so that the tasks of a batch do not complete together.
+// add adds a task. It varies the duration, so that the tasks of a batch do not complete together.
 func (w *Workload) add(r *rand.Rand, task Task) {
 	task.Duration = between(r, task.Duration*3/4, task.Duration*5/4)
 	w.Tasks = append(w.Tasks, task)

@@ -9,7 +9,7 @@ import (
 const (
 	// MaxDelay is the longest delay of a requeued waiter.
 	MaxDelay = 5 * time.Minute
-	// minDelay is the shortest: Temporal's timers are not more exact.
+	// minDelay is the shortest delay of a requeued waiter, because Temporal's timers are not more exact.
 	minDelay = time.Second
 	// maxNear bounds the waiters of one line that stay in the worker.
 	maxNear = 200
@@ -88,7 +88,8 @@ func (l *line) delay(ahead int, o Options, now time.Time) time.Duration {
 	return max(untilNear, min(l.useTime(now)/4, maxAtFront), minDelay)
 }
 
-// wakeLate wakes the requeued waiters at the front that are due much later than they would be now.
+// wakeLate wakes the requeued waiters at the front whose remaining delay is much longer than the line's current speed
+// calls for.
 func (l *line) wakeLate(o Options, now time.Time) {
 	front := max(l.near(o, now)/2, 1)
 	for _, t := range l.requeued {

@@ -31,7 +31,7 @@ type Waiter struct {
 	Priority  int // lower comes first
 	Scheduled time.Time
 	Call      int64  // orders the activities that a workflow has scheduled together
-	Run, ID   string // of the workflow, and of the activity in it
+	Run, ID   string // the workflow's run id, and the activity id
 }
 
 // Lines has the lines of one worker. It is safe for concurrent use.

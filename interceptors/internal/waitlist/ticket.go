@@ -21,7 +21,7 @@ type Ticket struct {
 	due  time.Time
 	wake WakeFunc
 
-	parkedFor any // see Park; guarded likewise
+	parkedFor any // see Park; Lines.mu guards it
 }
 
 // WakeFunc makes a requeued waiter return early. It must not block, and returns the waiter's new due time. It calls
@@ -30,13 +30,13 @@ type WakeFunc func(due time.Time, done func(isGone bool)) time.Time
 
 // Turn is the state of a ticket at one moment.
 type Turn struct {
-	IsFirst bool // of the waiters in the worker
+	IsFirst bool // it is the first of the waiters that are in the worker
 	Blocker any  // what the first waiter has passed to Block; nil if the name may be free
 	Ahead   int  // waiters before this one, including those in Temporal
 	Length  int  // all waiters of the line
 
 	IsFar bool          // the waiter should not stay in the worker
-	Delay time.Duration // after which it should return if it is requeued now
+	Delay time.Duration // the retry delay to use if it is requeued now
 }
 
 // crowdedDelay is the shortest delay while the worker has too many waiters.
@@ -85,8 +85,9 @@ func (t *Ticket) Block(blocker any, permits int) {
 	l.blocker, l.permits = blocker, max(permits, 1)
 }
 
-// Park is Block for a waiter that keeps its position while it waits for something else. The blocker applies whenever
-// it is the first, even if another waiter has overtaken it meanwhile and has found the name free.
+// Park reports a blocker like Block, for a waiter that keeps its position while it waits for something else. The
+// blocker applies whenever that waiter is the first, even if another waiter has overtaken it meanwhile and has found
+// the name free.
 func (t *Ticket) Park(blocker any, permits int) {
 	t.Block(blocker, permits)
 	t.lines.mu.Lock()
@@ -113,7 +114,8 @@ func (t *Ticket) Leave() {
 	t.lines.keepOrForget(t.name, t.line)
 }
 
-// Requeue is Leave for a waiter that keeps its position, and returns after the delay.
+// Requeue records that the waiter leaves the worker and returns after the delay. Unlike after Leave, it keeps its
+// position in the line.
 func (t *Ticket) Requeue(delay time.Duration) {
 	t.lines.mu.Lock()
 	defer t.lines.mu.Unlock()

@@ -144,7 +144,7 @@ func (c *Controller) BeginPause(latest Request, seconds float64) {
 }
 
 // Merge combines c, which comes from Redis, with own, which a process has used while Redis was unavailable. lag has the
-// offsets that convert the request numbers and times of own to those of c.
+// offsets that convert the request numbers and times of own to the numbers and times of c.
 //
 // The request counts of c are always discarded. They include requests whose responses arrived while Redis was
 // unavailable. Their rejections were never recorded in c, so those requests would wrongly count as accepted.

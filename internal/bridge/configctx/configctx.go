@@ -5,6 +5,7 @@ package configctx
 // Own is the key of a redisstate.Config whose decoded values belong to one attempt.
 type Own struct{}
 
-// SourceTimeout is the key of the time.Duration for which a read waits for Options.Source. A deadline would not do: it
-// would also count the time of a Redis that hangs, which must use no attempt.
+// SourceTimeout is the key of the time.Duration for which a read waits for Options.Source. A context deadline would
+// not do, because it would also expire while Redis hangs, and an outage of Redis must not cost the activity an
+// attempt.
 type SourceTimeout struct{}

@@ -27,7 +27,7 @@ const (
 
 // Claim identifies a hold, even before it is granted.
 type Claim struct {
-	Name string // of the lock or limit
+	Name string // the name of the lock or limit
 	ID   string // unique to one call of RunLocked or RunLimited in one run
 }
 
@@ -60,7 +60,7 @@ type Holder struct {
 	IsStray bool
 }
 
-// Errors of a Store. It also returns those of an outage, as package locking does.
+// Errors of a Store. In an outage, a Store returns the same errors as package locking.
 var (
 	ErrNotHeld = errors.New("the hold is gone")
 	ErrEnded   = errors.New("the workflow has released the hold")
@@ -77,8 +77,8 @@ type Store[Lease any] interface {
 	// Check renews a hold, or returns ErrNotHeld. The lease has the hold's fencing token, and is lost when a later
 	// check finds the hold gone, but never by an outage. Its Release only stops those checks.
 	Check(ctx context.Context, c Claim, g Grant) (Lease, error)
-	// Release ends a claim: it frees whatever the claim has got, and no Keep succeeds afterwards. It returns
-	// ErrNotHeld if that was not g, unless g is zero.
+	// Release ends a claim: it frees whatever the claim has got, and no Keep succeeds afterwards. If g is not zero and
+	// the claim no longer had that grant, it returns ErrNotHeld.
 	Release(ctx context.Context, c Claim, g Grant) error
 	// Holders returns the holds on a lock, or on the first permits of a limit. It finds all of them if the limit is
 	// full or has at most 10,000 permits; otherwise it may stop at a long run of free ones.

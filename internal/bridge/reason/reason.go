@@ -17,8 +17,8 @@ const (
 	Unknown = "state unknown: "
 )
 
-// NotFound is the reason of an open run whose workflow id Temporal does not know. That is no end, since the status source
-// may query the wrong server.
+// NotFound is the reason of an open run whose workflow id Temporal does not know. The run does not count as ended,
+// since the status source may query the wrong server.
 const NotFound = Unknown + "not found in Temporal (deleted, or in another cluster)"
 
 // PreviousRunFailed starts the part of a note that has the error of a workflow's previous run.

@@ -1,5 +1,5 @@
-// Package usage carries the limits and locks that a workflow uses from package notifier to the screens, without making
-// them part of the API of notifier.Summary.
+// Package usage carries the limits and locks that a workflow uses from package notifier to the terminal and the web
+// UI, without making them part of the API of notifier.Summary.
 package usage
 
 import "time"
@@ -12,10 +12,10 @@ type Use struct {
 	Lock  *Lock     // set for WaitsForLock
 }
 
-// Key is what the tasks that do the same have in common.
+// Key identifies what a task uses, and how. Tasks that hold or wait for the same thing have equal Keys.
 type Key struct {
 	Role Role
-	Name string // of the task queue, limit, lock or account
+	Name string // the name of the task queue, limit, lock or account
 }
 
 // Role is the kind of a Use.
@@ -23,9 +23,9 @@ type Role int
 
 // The roles.
 const (
-	Runs          Role = iota + 1 // with a permit of its task queue
+	Runs          Role = iota + 1 // the task runs with a permit of its task queue
 	Queued                        // pending in a task queue, which may have no limit
-	WaitsForLimit                 // of either kind: events do not name it
+	WaitsForLimit                 // a queue limit or a named limit; events do not say which
 	WaitsForLock
 	WaitsForAccount
 )

@@ -38,7 +38,7 @@ func (b *Backoff) Wait(ctx context.Context) error {
 	return nil
 }
 
-// Sleep reports whether the time has passed before ctx was done.
+// Sleep waits for d. It returns false if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-time.After(d):

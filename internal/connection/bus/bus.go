@@ -196,7 +196,8 @@ func (b *Bus) refused(err error) {
 
 // disconnected tells all listeners of a connection error, and logs the first one of an outage.
 func (b *Bus) disconnected(err error) {
-	if !b.options.Patterns { // services leave out PSUBSCRIBE, but one that rejects SUBSCRIBE or PING rejects everything
+	// Some services do not offer PSUBSCRIBE. But one that rejects SUBSCRIBE or PING rejects all commands.
+	if !b.options.Patterns {
 		err = rediserr.AsOutage(err)
 	}
 	err = rediserr.Wrap(b.ctx, b.options.Op, b.options.Family, err)

@@ -39,12 +39,13 @@ func WithWatch(ctx context.Context, begin func() (end func())) context.Context {
 // Begin reports the start of a call. Call end when it returns.
 func Begin(ctx context.Context) (end func()) { return begin(ctx, watchKey{}) }
 
-// WithLineWatch is WithWatch for calls that wait behind others of their process. That can take long with a healthy Redis.
+// WithLineWatch returns a context whose calls report when they start and stop waiting behind other calls of this
+// process. That is separate from WithWatch, because such a wait can be long although Redis is healthy.
 func WithLineWatch(ctx context.Context, begin func() (end func())) context.Context {
 	return context.WithValue(ctx, lineKey{}, begin)
 }
 
-// BeginLine reports the start of such a wait.
+// BeginLine reports that a call starts to wait behind other calls of this process. Call end when that wait is over.
 func BeginLine(ctx context.Context) (end func()) { return begin(ctx, lineKey{}) }
 
 func begin(ctx context.Context, key any) (end func()) {

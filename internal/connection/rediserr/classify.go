@@ -92,7 +92,7 @@ func meaningOfReply(text string) meaning {
 	return meaning{Permanent, ReasonRefused}
 }
 
-// meaningOfClientError is for errors of go-redis and of the network.
+// meaningOfClientError classifies an error of go-redis or of the network.
 func meaningOfClientError(err error) meaning {
 	switch {
 	case isTLS(err):

@@ -9,8 +9,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// LastReplyError is an error reply that ends its connection. It is no redis.Error, after which go-redis would keep the
-// connection.
+// LastReplyError is an error reply that ends its connection. It does not implement redis.Error, because go-redis would
+// then keep the connection.
 type LastReplyError string
 
 func (e LastReplyError) Error() string { return string(e) }

@@ -33,7 +33,8 @@ func NameCommand(err error, source string) error {
 	return NameCommands(err, commands...)
 }
 
-// NameCommands is NameCommand for a script of which only the commands are known. It keeps a remedy that err has.
+// NameCommands adds a remedy that lists commands, if Redis has denied a command inside a script whose source is not
+// available. It keeps a remedy that err already has.
 func NameCommands(err error, commands ...string) error {
 	if !isDeniedInScript(err) || RemedyOf(err) != "" {
 		return err

@@ -39,7 +39,7 @@ type hook struct {
 	clientLog *redislog.Sink
 	slowLog   *slowLog
 	tracer    trace.Tracer
-	attrs     []attribute.KeyValue // of each span
+	attrs     []attribute.KeyValue // added to each span
 	durations *prometheus.HistogramVec
 	observers sync.Map // set of *Observer; a program may open several redisstate.Conns on a client
 }
@@ -125,7 +125,7 @@ func (h *hook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Process
 
 // operation is a command or a batch of commands that is in flight.
 type operation struct {
-	name  string // in metrics and logs: that of the command, "pipeline" or "multi"
+	name  string // for metrics and logs: the command's name, "pipeline" or "multi"
 	began time.Time
 	span  trace.Span
 }

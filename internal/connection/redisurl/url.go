@@ -27,7 +27,7 @@ type Target struct {
 	Kind               Kind
 	TLS                bool
 	Addrs              []string // host:port, or the path of the unix socket
-	Name               string   // of the master that the sentinels watch, or of the embedded Redis
+	Name               string   // the name of the master that the sentinels watch, or of the embedded Redis
 	DB                 int
 	Username, Password string
 	Params             url.Values // the other parameters

@@ -33,7 +33,7 @@ var errReplaced = fmt.Errorf("redis: the sentinels have replaced this master: %w
 // Options are the settings of a Master.
 type Options struct {
 	Name               string   // under which the sentinels know the master
-	Addrs              []string // of sentinels
+	Addrs              []string // the addresses of the sentinels
 	Username, Password string   // for the sentinels; may be empty
 	// Dial connects to sentinels and to the master.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -52,7 +52,7 @@ type Master struct {
 	sentinels       []*sentinel
 	answered        chan struct{} // closed and replaced after each reply or failure of a sentinel
 	noneResponds    bool          // all sentinels fail
-	addr            string        // of the master; empty until a majority has reported one
+	addr            string        // the master's address; empty until a majority has reported one
 	reportedAt      time.Time     // a majority reported addr at this time or later
 	usableFrom      time.Time     // when other clients no longer trust the previous master
 	failoverWaitEnd time.Time     // until when replies wait; zero unless a sentinel is replacing the master
@@ -86,7 +86,7 @@ func (m *Master) Dial(ctx context.Context, network, _ string) (net.Conn, error) 
 		return nil, err
 	}
 	c := &conn{Conn: opened, master: m, addr: addr}
-	c.readDeadline.Store(&time.Time{}) // none
+	c.readDeadline.Store(&time.Time{}) // no deadline
 
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -54,11 +54,11 @@ func (m *Master) newClient(addr string) *redis.Client {
 		ReadTimeout:           AskTimeout,
 		WriteTimeout:          AskTimeout,
 		ContextTimeoutEnabled: true,
-		MaxRetries:            -1, // none
+		MaxRetries:            -1, // no retries
 		DialerRetries:         1,  // one try
 
 		PoolSize:         1,
-		PipelinePoolSize: -1, // none
+		PipelinePoolSize: -1, // no second pool
 		ReadBufferSize:   4 << 10,
 		WriteBufferSize:  4 << 10,
 

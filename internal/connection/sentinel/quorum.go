@@ -18,7 +18,8 @@ type Quorum struct {
 	Err      error  // why the numbers are unknown
 }
 
-// Quorums queries each sentinel of Options.Addrs. It counts as SENTINEL CKQUORUM does, which the workers' user may not call.
+// Quorums queries each sentinel of Options.Addrs. It computes the same numbers as SENTINEL CKQUORUM, because the
+// workers' user is not allowed to call that command.
 func (m *Master) Quorums(ctx context.Context) []Quorum {
 	quorums := make([]Quorum, len(m.options.Addrs))
 	var queries sync.WaitGroup

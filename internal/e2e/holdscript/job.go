@@ -23,7 +23,7 @@ type Job struct {
 	IsSilent       bool `json:",omitempty"` // sends no heartbeats
 	Waits          bool `json:",omitempty"` // WaitForCancellation
 	IsDisconnected bool `json:",omitempty"`
-	IsAbandoned    bool `json:",omitempty"` // of a child
+	IsAbandoned    bool `json:",omitempty"` // for a child workflow: its close policy is abandon
 }
 
 // Call is the input of the activity.

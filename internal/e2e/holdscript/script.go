@@ -109,7 +109,7 @@ func Outcome(err error) string {
 type runner struct {
 	Script
 	trace []string
-	holds int // of Nested, so far
+	holds int // how many Nested steps have started
 }
 
 func (r *runner) runAll(ctx workflow.Context, steps []Step) error {

@@ -137,7 +137,7 @@ func AccountOf(state notifier.State) string {
 	return state.Wait.Account
 }
 
-// IsBehindLimit reports whether Conditions have joined a state to its limit.
+// IsBehindLimit reports whether Conditions.Task has marked a state as waiting for a limit.
 func IsBehindLimit(state notifier.State) bool {
 	return state.Status == notifier.StatusWaiting && state.Wait != nil && strings.HasPrefix(state.Reason, reason.Limit)
 }

@@ -16,7 +16,7 @@ import (
 // Limit is a limit as screens show it. Its Waiters and OldestWait include the Backlog.
 type Limit struct {
 	limits.Status
-	// Backlog is that of a task queue. It is nil if Temporal was not queried, or did not respond.
+	// Backlog is what waits in the limit's task queue. It is nil if Temporal was not queried, or did not respond.
 	Backlog *limits.Backlog
 	// Unlimited has the identities of the task queue's pollers that do not have the limit.
 	Unlimited []string
@@ -53,7 +53,7 @@ func (l *Limit) IsUnused() bool {
 	return l.Account == nil && len(l.Workers)+len(l.Holders)+len(l.Unlimited)+l.Waiters == 0
 }
 
-// Buckets returns those of an account, or the token budget as one.
+// Buckets returns the rate limits of an account. For a queue limit, it returns the token budget as a single bucket.
 func (l *Limit) Buckets() []limits.Bucket {
 	if l.Account != nil {
 		return l.Account.Buckets
@@ -80,12 +80,13 @@ const (
 )
 
 const (
-	// idlePermitAge is the age below which the permit of a task queue may be that of an idle worker's poll.
+	// idlePermitAge is the age below which the permit of a task queue may belong to an idle worker's poll.
 	idlePermitAge = 2 * time.Second
 	// longQueue is the wait from which a limit with free permits is reported all the same. Short activities leave
 	// permits free for moments, and the workers may lack slots.
 	longQueue = 10 * time.Second
-	// longDebt is the debt from which its end is news. A budget that is used in full is in debt again and again.
+	// longDebt is how long a token debt has to last before screens show its end. Shorter debts are routine for a budget
+	// that is fully used.
 	longDebt = 10 * time.Second
 )
 

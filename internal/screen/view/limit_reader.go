@@ -107,8 +107,8 @@ func (r *LimitReader) refresh() {
 	r.last, r.due, r.inFlight = reading, time.Now().Add(pause), false
 }
 
-// WithBacklogs returns all limits, those of task queues with their backlogs as far as Temporal responds, and the first
-// error. temporal may be nil.
+// WithBacklogs returns all limits, and the first error. It adds the backlog to each queue limit for which Temporal
+// responds. temporal may be nil.
 func WithBacklogs(ctx context.Context, listed []limits.Status, temporal *TrackedSource, namespace string) ([]Limit, error) {
 	all := make([]Limit, len(listed))
 	var queries errgroup.Group

@@ -26,7 +26,7 @@ type TrackedSource struct {
 	// OnChange is called when queries begin to fail, and with nil when they succeed again. It may be nil.
 	OnChange func(error)
 
-	failed atomic.Pointer[error] // of the last query; nil if it succeeded
+	failed atomic.Pointer[error] // the error of the last query; nil if it succeeded
 }
 
 // States implements notifier.StatusSource.
@@ -36,7 +36,7 @@ func (t *TrackedSource) States(ctx context.Context, workflowID string) ([]notifi
 	return states, err
 }
 
-// Run is what an overview calls instead of States.
+// Run returns the state of a run without its tasks. An overview calls it instead of States.
 func (t *TrackedSource) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
 	run, err := t.TemporalSource.Run(ctx, workflowID)
 	t.remember(ctx, err)

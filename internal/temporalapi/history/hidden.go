@@ -33,7 +33,8 @@ func (c *Converters) Add(of converter.FailureConverter) {
 	}
 }
 
-// Show reports whether such a converter is known to leave the text of this error in history. It may hide only some.
+// Show reports whether the program's failure converter is known to leave the text of this error in history. A
+// converter may hide the texts of only some errors.
 func (c *Converters) Show(err error) bool {
 	own := c.own.Load()
 	return own != nil && !c.anyHides.Load() && shows(*own, err)
@@ -64,7 +65,7 @@ func TypeOf(err error) string {
 	}
 	name := fmt.Sprintf("%T", err)
 	name = name[strings.LastIndex(name, ".")+1:]
-	if name == "errorString" { // of errors.New, for which history has no type
+	if name == "errorString" { // the type of errors.New, which history records without a type
 		return "error"
 	}
 	return name

@@ -7,8 +7,8 @@
 //   - if the waiter's own namespace is the one that granted it, and no longer knows the run, or
 //   - if it is a stray copy, which a majority of the masters does not have.
 //
-// In the first two cases the Sweeper waits until the workers have canceled the run's activities. So a closed
-// workflow's hold is free after a minute, and that of a deleted one within 90 s.
+// In the first two cases the Sweeper waits until the workers have canceled the run's activities. So a closed workflow's
+// hold is free after a minute, and a deleted workflow's hold within 90 s.
 //
 // # One worker at a time
 //
@@ -103,14 +103,14 @@ type Sweeper struct {
 // progress is what a worker knows of the sweeps of one target.
 type progress struct {
 	dueAt      time.Time // when IsDue last returned true
-	lastResult result    // of another worker
+	lastResult result    // the last result that another worker has reported
 	sweptAt    time.Time // when this worker last swept, or saw a new result
 }
 
 // result is what a sweep without failures reports to the other workers.
 type result struct {
 	AtMicros  int64         `json:"at"`                  // distinguishes the sweeps
-	OldestAge time.Duration `json:"oldest_ns,omitempty"` // of the holds; 0 without any
+	OldestAge time.Duration `json:"oldest_ns,omitempty"` // the age of the oldest hold; 0 without any
 }
 
 // New returns a Sweeper, which needs no Close. Each sweep calls observe with the age of the oldest hold.

@@ -16,7 +16,7 @@ type ledger struct {
 	holders map[string]*holder // by token
 }
 
-// holder is a note, with what concerns only this worker.
+// holder is what one worker knows about a hold: the note that workers share, and its own timestamps.
 type holder struct {
 	note
 	seenAt  time.Time // when the ledger last used this entry

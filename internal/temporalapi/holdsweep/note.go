@@ -26,7 +26,7 @@ func (n *note) merge(shared note) {
 	}
 }
 
-// recordFailure leaves the note due, so that another worker tries.
+// recordFailure records that a request to Temporal has failed. The note stays due, so that another worker tries.
 func (n *note) recordFailure(sentAt time.Time) {
 	if n.FailingSince.IsZero() {
 		n.FailingSince = sentAt

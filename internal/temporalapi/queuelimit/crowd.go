@@ -3,20 +3,22 @@ package queuelimit
 import "time"
 
 const (
-	// longWait is the time in a worker from which a task is part of the crowd, and not an urgent one that passes it.
+	// longWait is how long a task has to wait in a worker to count as part of the crowd. An urgent task overtakes the
+	// crowd sooner than that.
 	longWait = 5 * time.Second
 	// crowdMemory is for how long a worker assumes that the crowd is still there. In a large fleet, it rarely gets a turn.
 	crowdMemory = 10 * time.Minute
 )
 
-// crowd is what a worker knows about the tasks that wait long for locks and limits in all workers of its queue. It
-// judges by the last one of its own.
+// crowd is what a worker knows about the tasks that wait long for locks and limits in all workers of its queue. The
+// worker sees only its own tasks, so it takes the last of them that has waited long as typical.
 type crowd struct {
 	priority int
 	seen     time.Time
 }
 
-// note is for a task that gets a permit back.
+// note remembers the priority of a task that has waited longer than longWait. It is called when a task gets a permit
+// again after its wait for a lock or limit.
 func (c *crowd) note(task Task) {
 	if time.Since(task.Arrived) > longWait {
 		*c = crowd{priority: task.Priority, seen: time.Now()}

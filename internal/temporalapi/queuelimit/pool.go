@@ -29,7 +29,7 @@ type Resources struct {
 	Telemetry *telemetry.Telemetry
 }
 
-// Health reports whether Redis serves.
+// Health reports whether Redis is available.
 type Health interface {
 	Available() bool
 	Changed() <-chan struct{} // is closed at the next change
@@ -64,7 +64,7 @@ type Pool struct {
 	expectsBacklog bool // polls keep their permits
 	mustRegister   bool // see UseVersioning
 	hasGroups      bool // see NotePollerGroups
-	lastPriority   int  // of the last task that has arrived, which is probably that of the backlog's front
+	lastPriority   int  // the priority of the last task that arrived; the backlog's next task probably has the same
 
 	lastSlowGrant time.Time // when Redis last granted a permit that the worker had requested for scarceAfter
 	lastWaiter    time.Time // Task.Arrived of the last task that got a permit back; zero if the worker has polled since
@@ -117,7 +117,7 @@ func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
 	}
 }
 
-// UseVersioning is for a worker with Worker Versioning. Call it before Start.
+// UseVersioning tells the Pool that its worker uses Worker Versioning. Call it before Start.
 //
 // The worker then keeps a poll open until it gets its first task, even if the limit is full or paused, or Redis is
 // unavailable: Temporal accepts a build as the current version only after it has polled. And its polls make way only for
@@ -268,7 +268,7 @@ func (p *Pool) Close(ctx context.Context) error {
 type Permit struct {
 	pool  *Pool
 	lease *locking.Lease // the supplier replaces one that was lost; guarded by the pool's mutex
-	spent float64        // tokens; guarded likewise
+	spent float64        // the tokens that the attempt has spent; guarded by the pool's mutex
 }
 
 // CountStart counts the attempt in the rate of the limit. Call it when the code starts: an attempt may claim several
@@ -300,8 +300,9 @@ func (permit *Permit) Release() { permit.release(false) }
 // handOverTime is how long the next holder of a lock needs to ask for a permit: about four round trips to Redis.
 const handOverTime = 20 * time.Millisecond
 
-// HandOver is Release for an attempt that has just released a lock or limit for which others wait. Their next one may
-// be on any worker, and needs a permit now. So HandOver delays the release for a moment, or a poll would get the permit.
+// HandOver releases the permit after a short delay. Use it instead of Release if the attempt has just released a lock
+// or limit for which others wait. The lock's next holder, on any worker, is about to ask for a permit, and without the
+// delay a poll would get it first.
 func (permit *Permit) HandOver() { permit.release(true) }
 
 func (permit *Permit) release(isHandOver bool) {
@@ -350,8 +351,9 @@ func (p *Pool) state() limits.State {
 	return state
 }
 
-// isPaced exempts one waiter after each poll, so that only a series of waiters takes turns with the backlog. That waiter
-// stays exempt if it has to release its permit again.
+// isPaced reports whether a task has to wait for the token budget as a poll does. It exempts one waiter after each
+// poll, so that only a series of waiters takes turns with the backlog. That waiter stays exempt if it has to release
+// its permit again.
 func (p *Pool) isPaced(task Task, state limits.State) bool {
 	isExempt := p.lastWaiter.IsZero() || p.lastWaiter.Equal(task.Arrived) || !task.competesWithBacklog()
 	return state.Paced && !isExempt
@@ -376,7 +378,8 @@ func (p *Pool) tryClaim(task Task) *Permit {
 }
 
 func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
-	if task.HadPermit { // the usual tokens are a mean over permits, and the task's arrival has announced only one
+	// The expected tokens are an average for each permit, and the task has announced them only for its first permit.
+	if task.HadPermit {
 		p.expectTask()
 		p.lastWaiter = task.Arrived
 		p.crowd.note(task)

@@ -51,7 +51,7 @@ func (p *Pool) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo)
 	case s := <-granted:
 		s.inner = inner
 		return &worker.SlotPermit{UserData: s}, nil
-	case <-p.stopping: // a stopping worker waits for the slots of its polls, and this is none
+	case <-p.stopping: // a stopping worker would wait for this slot, although no poll uses it
 	case <-ctx.Done():
 	}
 
@@ -109,7 +109,8 @@ func (p *Pool) newSlot(lease *locking.Lease, grantedOf int) *slot {
 	return s
 }
 
-// noteIdle gives up on the attempt of a task, or on the task of a poll. The poll stays open, and in the list.
+// noteIdle handles a slot that has been unused for too long: no attempt has claimed its task's permit, or its poll has
+// got no task. Such a poll loses its permit, but stays open and in p.slots.
 func (p *Pool) noteIdle(s *slot) {
 	if s.hasTask {
 		p.endSlot(s)
@@ -134,7 +135,7 @@ func (p *Pool) noteArrival(task Task) {
 	if task.Scheduled.Before(p.slots[i].opened) {
 		p.expectsBacklog = true
 	}
-	if p.slots[i].grantedOf == 0 { // its poll has not announced it
+	if p.slots[i].grantedOf == 0 { // no poll has announced this task's expected tokens
 		p.expectTask()
 	}
 	p.endSlot(p.slots[i])

@@ -19,7 +19,8 @@ const (
 	retryAfter = 250 * time.Millisecond
 	// acquireWait is the wait of one Acquire. The supplier then begins another.
 	acquireWait = time.Hour
-	// lendFor is idleAfter for a poll that has gone before a claim. There may be no backlog, and the claim may hold a lock.
+	// lendFor is how long a poll keeps its permit without a task, if it got that permit ahead of a waiting claim. It is
+	// shorter than idleAfter, because there may be no backlog, and the claim's attempt may hold a lock.
 	lendFor = 250 * time.Millisecond
 )
 
@@ -106,8 +107,8 @@ func (s *supplier) adjust() limits.State {
 			s.beginRequest(state)
 		}
 	case outage || r.limit.Concurrency != state.Concurrency || r.limit.Highest != state.Highest:
-		// A request that is only not needed any more goes on. Canceling it could lose the wake-up of a release, and
-		// the permit would be idle until another worker asks again.
+		// A request is not canceled merely because nobody needs its permit any more. Canceling it could lose the wake-up of
+		// a release, and the permit would be idle until another worker asks again.
 		r.canceled = true
 		r.cancel()
 	case r.urgency < s.urgency(state):
@@ -119,8 +120,8 @@ func (s *supplier) adjust() limits.State {
 // The ranks of a worker among all that wait for a permit, from the lowest.
 const (
 	rankOfPoll = urgency.Default
-	// noRank is for a task that an idle poll has got. Its worker neither makes way for others nor goes before their polls.
-	// Otherwise the first worker that a burst reaches would take all of it.
+	// noRank is the rank of a worker whose idle poll has just got a task. That worker neither makes way for others nor
+	// goes before their polls. Otherwise the first worker that a burst reaches would take all of it.
 	noRank        = rankOfPoll + 1
 	rankOfClaim   = noRank + 3 // priorities add -2 to 2
 	rankOfRunning = rankOfClaim + 3

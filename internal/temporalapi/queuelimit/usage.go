@@ -16,7 +16,8 @@ type usage struct {
 	count int
 }
 
-// add counts no more than the burst of the budget, so that one bad number does not slow down the queue for long.
+// add adds an activity's tokens to the mean. It counts no more than the burst of the budget, so that one bad number
+// does not slow down the queue for long.
 func (u *usage) add(tokens float64, tokensPerMinute int) {
 	burst := limits.Burst.Minutes() * float64(tokensPerMinute)
 	u.count = min(u.count+1, usageMemory)

@@ -28,7 +28,7 @@ func WithName(ctx context.Context, name string) context.Context {
 		return ctx
 	}
 	headers, _ := metadata.FromOutgoingContext(ctx)
-	headers = headers.Copy() // not nil
+	headers = headers.Copy() // Copy also turns nil into an empty map
 	headers.Set(header, url.PathEscape(name))
 	return metadata.NewOutgoingContext(ctx, headers)
 }

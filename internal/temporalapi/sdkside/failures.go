@@ -13,7 +13,8 @@ import (
 // ClientShowsErrors reports whether a client is known to write the texts of errors to history as they are.
 func ClientShowsErrors(c client.Client) bool { return showsErrors(reflect.ValueOf(c)) }
 
-// WorkflowShowsErrors is ClientShowsErrors for the result of Direct.
+// WorkflowShowsErrors reports whether a workflow's worker is known to write the texts of errors to history as they
+// are. sdk is the result of Direct.
 func WorkflowShowsErrors(sdk Outbound) bool { return showsErrors(field(reflect.ValueOf(sdk), "env")) }
 
 func showsErrors(owner reflect.Value) bool {

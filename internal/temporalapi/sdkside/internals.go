@@ -19,8 +19,8 @@ func (l *lookup) Value(key any) any {
 	return l.Context.Value(key)
 }
 
-// Direct returns the SDK's end of the chain, whose calls no interceptor sees, or nil if it is not found. ctx is that of
-// InterceptWorkflow.
+// Direct returns the SDK's end of the chain, whose calls no interceptor sees, or nil if it is not found. ctx is the
+// context that InterceptWorkflow got.
 func Direct(ctx workflow.Context) Outbound {
 	seen := &lookup{Context: ctx}
 	workflow.GetInfo(seen)

@@ -63,8 +63,8 @@ func New(c client.Client, conventions Conventions) *Source {
 // description is what the server knows of a run without reading its history.
 type description = workflowservice.DescribeWorkflowExecutionResponse
 
-// States returns the state of the newest run of a workflow id and those of its tasks, or nothing if the
-// id is unknown. It leaves out the tasks of a history that is longer than maxHistory.
+// States returns the state of the newest run of a workflow id and the states of its tasks, or nothing if the id is
+// unknown. It leaves out the tasks of a history that is longer than maxHistory.
 func (s *Source) States(ctx context.Context, workflowID string) ([]notifier.Event, error) {
 	ctx = routing.WithName(ctx, workflowID)
 	described, err := s.describe(ctx, workflowID)

@@ -173,7 +173,7 @@ func messageOf(failure *failurepb.Failure) string {
 	return history.WithoutQueries(failure.GetMessage())
 }
 
-// statesIn returns the states of the tasks, given that of their run. No task outlives its run.
+// statesIn returns the states of the tasks, given the state of their run. No task outlives its run.
 func (ts *tasks) statesIn(run notifier.Event) []notifier.Event {
 	states := make([]notifier.Event, 0, len(ts.all))
 	for _, t := range ts.all {

@@ -114,7 +114,8 @@ func (p *pollers) of(ctx context.Context, queue string) lastPolls {
 	return polled
 }
 
-// query includes the polls for workflow tasks, since a worker whose slots are all taken does not poll for activities.
+// query asks Temporal when each worker last polled a task queue. It includes the polls for workflow tasks, since a
+// worker whose slots are all taken does not poll for activities.
 func (p *pollers) query(ctx context.Context, queue string) lastPolls {
 	polled := lastPolls{}
 	for _, kind := range []enumspb.TaskQueueType{enumspb.TASK_QUEUE_TYPE_WORKFLOW, enumspb.TASK_QUEUE_TYPE_ACTIVITY} {
@@ -127,7 +128,8 @@ func (p *pollers) query(ctx context.Context, queue string) lastPolls {
 		}
 	}
 
-	// Those replies have all versions of workers, but one partition of the queue. This one has all partitions.
+	// The replies above cover all versions of workers, but only one partition of the queue. The next request covers all
+	// partitions.
 	reply, err := p.client.DescribeTaskQueueEnhanced(ctx, client.DescribeTaskQueueEnhancedOptions{TaskQueue: queue, ReportPollers: true})
 	if err != nil {
 		return nil

@@ -47,8 +47,8 @@ var usable = regexp.MustCompile(`\(Server 1\.(29|[3-9]\d)\.`)
 // ProgramEnv is the variable with the path of a Temporal CLI to use instead of any other.
 const ProgramEnv = "TEMPORAL_REDIS_TEST_TEMPORAL_CLI"
 
-// Locate returns the path of a Temporal CLI whose server is 1.29 or newer: that of ProgramEnv, else that in
-// root/bin, else that on PATH. The error names the remedy.
+// Locate returns the path of a Temporal CLI whose server is 1.29 or newer: the one that ProgramEnv names, else the
+// one in root/bin, else the one on PATH. The error names the remedy.
 func Locate(ctx context.Context, root string) (string, error) {
 	if chosen := os.Getenv(ProgramEnv); chosen != "" {
 		if !isUsable(ctx, chosen) {

@@ -22,14 +22,15 @@ type Client struct {
 // Request is a model call, by its sizes in tokens.
 type Request struct {
 	Prompt    string // a label
-	Tokens    int    // of input; the caller of a real provider learns this from the response
+	Tokens    int    // input tokens; the caller of a real provider learns this number from the response
 	Cached    int    // further input, which the provider has in its cache
 	Output    int
 	MaxOutput int
 	IsStream  bool // the response's headers come first
 }
 
-// requestBody is as long as a real one, and has the model at its end, as those of Anthropic's SDK do.
+// requestBody is as long as a real one, and has the model at its end, as the requests of Anthropic's
+// SDK do.
 type requestBody struct {
 	Mock      Request `json:"mock"`
 	MaxTokens int     `json:"max_tokens"`

@@ -23,7 +23,7 @@ func (e endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer response.Body.Close()
 	maps.Copy(w.Header(), response.Header)
 	w.WriteHeader(response.StatusCode)
-	_ = http.NewResponseController(w).Flush() // the same
+	_ = http.NewResponseController(w).Flush() // fails only if the client has left
 	_, _ = io.Copy(w, response.Body)
 }
 

@@ -44,7 +44,7 @@ type Account struct {
 	PerToken time.Duration
 	// IsSilent leaves out the rate-limit headers and Retry-After.
 	IsSilent bool
-	// IsEarly makes the headers show the moment of the request instead of that of the response.
+	// IsEarly makes the headers show the moment of the request instead of the moment of the response.
 	IsEarly bool
 }
 

@@ -45,8 +45,8 @@ func Start(tb testing.TB) *Server {
 	return server
 }
 
-// Run is Start for programs. It creates a database cluster and starts its server. ctx limits only the start.
-// The server runs until Close, which removes its directory, or until this process exits.
+// Run creates a database cluster and starts its server. Unlike Start, it needs no test. ctx limits only the
+// start. The server runs until Close, which removes its directory, or until this process exits.
 func Run(ctx context.Context) (*Server, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -89,8 +89,8 @@ func (s *Server) start(ctx context.Context) error {
 	return err
 }
 
-// programs returns the directory of the newest version that Debian has installed, which is not on PATH,
-// or else that of the one on PATH.
+// programs returns the directory of the newest version that Debian has installed, which is not on PATH, or
+// else the directory of the version on PATH.
 func programs() (string, error) {
 	if found, _ := filepath.Glob("/usr/lib/postgresql/[1-9][0-9]/bin/postgres"); len(found) > 0 {
 		return filepath.Dir(found[len(found)-1]), nil

@@ -23,7 +23,7 @@ import (
 type Command struct {
 	Path string
 	Args []string
-	// Dir is the working directory. Defaults to that of this process.
+	// Dir is the working directory. Defaults to this process's.
 	Dir string
 	// Env is the complete environment. Defaults to an empty one; see Environ.
 	Env []string

@@ -9,9 +9,10 @@
 //	from 70 %  pack the logs of ended workflows; drop the statuses of all but the two newest runs of a workflow id
 //	from 90 %  delete the logs of ended workflows, failures last; shorten the other logs; delete those logs too
 //
-// Each step takes the oldest logs first. The order is exact up to 10,000 logs on a master. Beyond that, a step takes the
-// oldest quarter of each 10,000. From 95 %, new events wait in the queue, so a round does not finish its scan first:
-// within each 10,000 keys, it takes the steps of 70 % and deletes the older half of the successes, down to 93 %.
+// Each step takes the oldest logs first. The order is exact up to 10,000 logs on a master. Beyond that, a step takes
+// the oldest quarter of each 10,000. When Redis is 95 % full, new events wait in the queue, so a round does not finish
+// its scan first: within each 10,000 keys, it packs and prunes logs, and deletes the older half of the logs of
+// successful workflows, down to 93 %.
 //
 // These rules limit a round:
 //

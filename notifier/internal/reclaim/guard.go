@@ -24,7 +24,7 @@ const EntryBytes = 500
 // become nearly full for the first time. See isFlooding.
 const floodShare = 0.01
 
-// ErrNearlyFull is why new events wait.
+// ErrNearlyFull reports that new events have to wait, because Redis is nearly full.
 var ErrNearlyFull = &rediserr.Error{
 	Op: "notifier: publish", Family: family, Class: rediserr.Unavailable,
 	Err: errors.New("its memory is nearly full, and the rest is kept for locks and configs; temporal-redis doctor shows what takes it"),
@@ -57,7 +57,7 @@ type Redis struct {
 	LogsOn  func(master redis.UniversalClient) Logs
 }
 
-// NewGuard returns a guard. Without a client, it admits everything.
+// NewGuard returns a guard for the events in r. Without a client, it admits everything.
 func NewGuard(r Redis, tel *telemetry.Telemetry) *Guard {
 	g := &Guard{redis: r, tel: tel, sampleSize: sampleSize, readingTime: readingTime, maxSpike: maxSpike}
 	g.Monitor = memory.NewMonitor(r.Client, tel, g.tend)

@@ -63,7 +63,7 @@ func (c *Cache[V]) Get(key Key) (value V, found bool) {
 	return value, found
 }
 
-// Find is Get without counting.
+// Find returns a config without counting a hit or a miss.
 func (c *Cache[V]) Find(key Key) (value V, found bool) { return c.entries.GetIfPresent(key) }
 
 // Add adds a config under a key with a digest.

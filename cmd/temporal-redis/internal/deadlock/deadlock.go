@@ -71,7 +71,7 @@ func findInSorted(holds []Hold) (groups []Group) {
 // checks the waiters of their names again. holds are sorted.
 func stuckAmong(holds []Hold) []Hold {
 	holds = slices.Clone(holds)
-	permits := make(map[Name][]int) // of the holds that may be stuck
+	permits := make(map[Name][]int) // the permits of the holds that may be stuck
 	waiters := make(map[Name][]*Hold)
 	var toCheck []*Hold
 	for i, h := range holds {

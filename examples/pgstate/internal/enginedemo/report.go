@@ -9,7 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/examples/internal/runner"
 )
 
-// maxPrintedAnswers keeps the checks on the screen.
+// maxPrintedAnswers limits the printed answers, so that the checks still fit on the screen.
 const maxPrintedAnswers = 20
 
 // report has what a run has measured.

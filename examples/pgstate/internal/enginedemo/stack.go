@@ -16,16 +16,16 @@ import (
 
 const (
 	workers      = 2
-	startTimeout = time.Minute // of a worker
+	startTimeout = time.Minute // how long a worker may take to start
 )
 
 // stack has the servers and the workers.
 type stack struct {
 	runner.Stack // its Redis has no persistence
 	postgresURL  string
-	env          []string // of the engine's processes
+	env          []string // the environment of the engine's processes
 	workerURLs   []string
-	logFiles     []string // of the workers
+	logFiles     []string // one for each worker
 }
 
 // start starts everything. Call Stop even if it fails.

@@ -11,9 +11,9 @@ import (
 
 // observations are what was seen while the workflows ran.
 type observations struct {
-	latencies       []time.Duration // of the events before the outage
+	latencies       []time.Duration // the delays of the events before the outage
 	metricsBefore   metrics         // just before the outage
-	paused, retried set             // tasks
+	paused, retried set             // the tasks that were paused, and the tasks that were retried
 	// scheduledLate has the tasks that were scheduled after Redis was killed, so that no worker had read their configs.
 	scheduledLate set
 }
@@ -23,11 +23,11 @@ type set map[string]bool
 // watcher shows status events, and collects observations. It is safe for concurrent use.
 type watcher struct {
 	halfway  chan struct{} // closed when half of the tasks have ended
-	allEnded chan struct{} // closed when all workflows have
+	allEnded chan struct{} // closed when all workflows have ended
 
 	mu                         sync.Mutex
 	screen                     *screen.Screen // nil after finish
-	tasks                      int            // of all workflows
+	tasks                      int            // the number of tasks in all workflows
 	endedTasks, endedWorkflows set
 	killed                     time.Time // zero before the outage
 	seen                       observations

@@ -44,7 +44,7 @@ func main() {
 	check(plugin.Close(ctx))
 }
 
-// laterWorkflows are those of the files that only later releases are built with.
+// laterWorkflows are the workflows in the files that only later releases are built with.
 var laterWorkflows []any
 
 // work serves a task queue until standard input ends.
