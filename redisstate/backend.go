@@ -147,6 +147,11 @@ type operation struct{ name, family string }
 // fail adds the operation to err.
 func (o operation) fail(err error) error { return fmt.Errorf("%s (%s): %w", o.name, o.family, err) }
 
+// failFor adds the operation to err, and the id of the stored value that err is about.
+func (o operation) failFor(id string, err error) error {
+	return fmt.Errorf("%s (%s): %w", o.name, familyAndID(o.family, id), err)
+}
+
 // failAt adds the operation to err, and says that it concerns the argument at index i, out of n.
 func (o operation) failAt(argument string, i, n int, err error) error {
 	return o.fail(fmt.Errorf("%s %d of %d: %w", argument, i+1, n, err))
@@ -165,13 +170,13 @@ func (o operation) missingBecause(id string, sourceErr error) error {
 func (o operation) wrap(ctx context.Context, err error) error { return o.wrapRead(ctx, "", err) }
 
 // wrapRead converts the client's error for a read of one value into one of this package's errors. If the value is
-// missing, the error names id.
+// missing or its key has the wrong type, the error names id.
 func (o operation) wrapRead(ctx context.Context, id string, err error) error {
 	switch {
 	case errors.Is(err, redis.Nil):
 		return o.missing(id)
 	case rediserr.IsWrongType(err):
-		return o.fail(ErrWrongType)
+		return o.failFor(id, ErrWrongType)
 	}
 	return rediserr.Wrap(ctx, o.name, o.family, err)
 }

@@ -27,7 +27,7 @@ func TestReads_return_readable_configs_and_errors_for_damaged_ones(t *testing.T)
 		ID("text"): ErrCorrupt, ID("cut"): ErrCorrupt, ID("newer"): ErrNewerFormat, old: ErrCorrupt, ID("list"): ErrWrongType,
 	} {
 		_, err := s.Get(t.Context(), key)
-		wantError(t, key.ID, err, want)
+		wantError(t, key.ID, err, want, `(config "`+key.ID+`")`)
 		found, err := s.GetMany(t.Context(), good, key)
 		if !errors.Is(err, want) || len(found) != 1 || string(found[good].JSON()) != "1" {
 			t.Errorf("%v: got %v, %v; want the readable config and %v", key, found, err, want)
@@ -35,6 +35,14 @@ func TestReads_return_readable_configs_and_errors_for_damaged_ones(t *testing.T)
 	}
 	r.set(s, "text", 1) // repairs it
 	r.wantConfig(s, ID("text"), "1")
+}
+
+func TestMetadata_names_the_value_that_is_damaged(t *testing.T) {
+	t.Parallel()
+	r := newRawRedis(t)
+	s := r.openStore(Options{})
+	must(t, r.server.Set(s.space.Metadata("bad"), "hello"))
+	wantError(t, "metadata", errorOf(s.Metadata(t.Context(), "bad")), ErrCorrupt, `(metadata "bad")`)
 }
 
 func TestSession_returns_readable_values_and_an_error_for_the_others(t *testing.T) {
@@ -45,9 +53,9 @@ func TestSession_returns_readable_values_and_an_error_for_the_others(t *testing.
 	must(t, s.Set(ctx, "good", 1))
 	server.HSet(key, "bad", "hello")
 	_, err := s.Get(ctx, "bad")
-	wantError(t, "get", err, ErrCorrupt)
+	wantError(t, "get", err, ErrCorrupt, `(session "bad")`)
 	all, err := s.All(ctx)
-	wantError(t, "all", err, ErrCorrupt)
+	wantError(t, "all", err, ErrCorrupt, `(session "bad")`)
 	if len(all) != 1 || string(all["good"].JSON()) != "1" {
 		t.Errorf("got %v; want the readable value", all)
 	}

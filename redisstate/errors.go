@@ -89,12 +89,7 @@ type MissingError struct {
 
 // Error names the operation, the key family, the id and the remedy.
 func (e *MissingError) Error() string {
-	const maxShownID = 200 // bytes
-	name := e.Family
-	if e.ID != "" {
-		name += " " + strconv.Quote(excerpt.Of(e.ID, maxShownID))
-	}
-	return fmt.Sprintf("%s (%s): %v; %s%s", e.Op, name, ErrNotFound, e.remedy(), envelope.WhereOptionsAre)
+	return fmt.Sprintf("%s (%s): %v; %s%s", e.Op, familyAndID(e.Family, e.ID), ErrNotFound, e.remedy(), envelope.WhereOptionsAre)
 }
 
 func (e *MissingError) remedy() string {
@@ -118,3 +113,12 @@ func (e *MissingError) Is(target error) bool { return target == ErrNotFound }
 
 // Unwrap returns Err.
 func (e *MissingError) Unwrap() error { return e.Err }
+
+// familyAndID names a stored value in an error, as in: config "prompt/summary". id may be empty.
+func familyAndID(family, id string) string {
+	const maxShownID = 200 // bytes
+	if id == "" {
+		return family
+	}
+	return family + " " + strconv.Quote(excerpt.Of(id, maxShownID))
+}

@@ -153,17 +153,17 @@ func (cr *configReader) open(ctx context.Context, key Key, from location, reply 
 	otherContent := key.Digest != "" && key.Digest != toDigest(v.Sum)
 	switch {
 	case errors.Is(err, ErrCorrupt):
-		return v, opGet.fail(err)
+		return v, opGet.failFor(key.ID, err)
 	case otherContent && from == previousVersion: // another program wrote it
-		return v, opGet.fail(fmt.Errorf("%w: a previous version is stored under the digest of other content", ErrCorrupt))
+		return v, opGet.failFor(key.ID, fmt.Errorf("%w: a previous version is stored under the digest of other content", ErrCorrupt))
 	case otherContent: // someone has overwritten the id
 		return v, opGet.missing(key.ID)
 	case err != nil:
-		return v, opGet.fail(err)
+		return v, opGet.failFor(key.ID, err)
 	}
 
 	if err := v.Open(cr.envelope, key.ID); err != nil {
-		return v, opGet.fail(err)
+		return v, opGet.failFor(key.ID, err)
 	}
 	return v, nil
 }

@@ -72,11 +72,11 @@ func (s *Store) Metadata(ctx context.Context, name string) ([]byte, error) {
 	}
 	plain, err := s.envelope.Open(metadataFamily, name, raw)
 	if err != nil {
-		return nil, opMetadata.fail(err)
+		return nil, opMetadata.failFor(name, err)
 	}
 	ttl, data, err := cutTTL(plain)
 	if err != nil {
-		return nil, opMetadata.fail(err)
+		return nil, opMetadata.failFor(name, err)
 	}
 
 	extensionDue := left.Val() < ttl-ttl/extensionsPerTTL
