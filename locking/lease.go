@@ -341,7 +341,14 @@ func (l *Lease) recordLoss(reason string, cause error) {
 	if reason == telemetry.LostDeadline || reason == telemetry.LostClosed {
 		level = slog.LevelInfo
 	}
-	l.manager.telemetry.Log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
+	log := l.manager.telemetry.Log
+	if l.owner.WorkflowID != "" {
+		log = log.With("workflow_id", l.owner.WorkflowID)
+	}
+	if l.owner.Task != "" {
+		log = log.With("task", l.owner.Task)
+	}
+	log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
 }
 
 // finish ends the lease, and reports whether it was held until then. If so, the caller takes over the lease's task of

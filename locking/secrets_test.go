@@ -90,3 +90,21 @@ func TestManager_keeps_names_out_of_traces_logs_and_errors(t *testing.T) {
 		t.Errorf("got a name or a token in:\n%s", output.String())
 	}
 }
+
+func TestManager_logs_the_owner_of_a_lost_lease(t *testing.T) {
+	t.Parallel()
+	for owner, want := range map[Owner]string{
+		{WorkflowID: "order-17", Task: "charge"}: `msg="lease lost" workflow_id=order-17 task=charge reason=`,
+		{WorkflowID: "order-17"}:                 `msg="lease lost" workflow_id=order-17 reason=`,
+		{}:                                       `msg="lease lost" reason=`,
+	} {
+		var output bytes.Buffer
+		m, err := newManager(newFake(), systemClock, Options{Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.NewTextHandler(&output, nil))})
+		must(t, err)
+		acquire(t, m, "r", WithOwner(owner))
+		must(t, m.Close(t.Context()))
+		if !strings.Contains(output.String(), want) {
+			t.Errorf("got the log %q; want %q in it", output.String(), want)
+		}
+	}
+}
