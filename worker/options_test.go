@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -70,6 +72,20 @@ func TestNewPlugin_rejects_invalid_options(t *testing.T) {
 				t.Errorf("got %v; want ErrInvalidOptions", err)
 			}
 		})
+	}
+}
+
+func TestNewPlugin_rejects_a_registry_in_which_the_name_of_a_metric_is_taken(t *testing.T) {
+	t.Parallel()
+	const name = "redis_lock_contention_total"
+	o := testOptions()
+	o.Registerer = prometheus.NewRegistry()
+	o.Registerer.MustRegister(prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: "The program's own metric."}))
+
+	_, err := worker.NewPlugin(o)
+	wantErrorWith(t, err, name)
+	if !errors.Is(err, worker.ErrInvalidOptions) || !errors.Is(err, interceptors.ErrInvalidOptions) {
+		t.Errorf("got %v; want the ErrInvalidOptions of both packages", err)
 	}
 }
 
