@@ -21,7 +21,7 @@ var (
 	ErrNoConfig = errors.New("the activity was scheduled without a config; " +
 		"use temporalredis.WithConfig in the workflow, and add the plugin to the worker that runs the workflow")
 	// ErrNoLease means that the activity holds no lock, and so has no fencing token. A permit of a limit does not count.
-	ErrNoLease = errors.New("the activity holds no lease; " +
+	ErrNoLease = errors.New("the activity holds no lock, and limits give no fencing token; " +
 		"schedule it with temporalredis.WithLock, inside RunLocked, or with the policy interceptors.Critical")
 	// ErrNoLimit means that the activity does not run under a limit to which Spend or Backoff could apply.
 	ErrNoLimit = errors.New("the activity runs under no limit")

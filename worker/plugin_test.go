@@ -155,6 +155,7 @@ func TestClose_does_not_report_the_events_that_the_stop_has_given_up(t *testing.
 	server := mini.Start(t)
 	o := optionsFor(server.Addr())
 	o.FlushTimeout = 50 * time.Millisecond
+	log := captureLog(&o)
 	plugin := newPlugin(t, o)
 	w := startWorker(t, plugin)
 	publisher, err := plugin.Publisher(t.Context())
@@ -169,6 +170,7 @@ func TestClose_does_not_report_the_events_that_the_stop_has_given_up(t *testing.
 	}
 
 	w.stop()
+	wantLoggedOnce(t, log, "status events did not reach Redis within Options.FlushTimeout")
 	if err := plugin.Close(t.Context()); err != nil {
 		t.Errorf("got %v; want no error", err)
 	}

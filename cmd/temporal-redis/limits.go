@@ -156,7 +156,7 @@ func (c *limitsCommand) show(ctx context.Context, s streams, listed []worker.Lim
 	}
 	all, err := view.WithBacklogs(ctx, listed, source, c.temporalNamespace)
 	if err != nil {
-		warn(s, "WAITING lacks Temporal's backlog: %s", quoted(err.Error()))
+		warn(s, "cannot read the backlog from Temporal, so the WAITING column may be too low: %s", quoted(err.Error()))
 	}
 
 	if c.asJSON {

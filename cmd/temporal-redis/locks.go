@@ -81,7 +81,8 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 		})
 	}
 	if err := cmp.Or(err, found.lookupErr); err != nil {
-		warn(s, "deadlocks and holds of closed workflows may lack their mark: %s", quoted(err.Error()))
+		warn(s, "cannot check all holders in Temporal, so the list may not flag deadlocks, or locks held by closed workflows: %s",
+			quoted(err.Error()))
 	}
 	notes := restartNotes(list.grantsIn)
 	if c.asJSON {

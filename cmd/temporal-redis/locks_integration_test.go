@@ -213,7 +213,7 @@ func TestLocks_marks_the_holds_of_closed_workflows(t *testing.T) {
 
 	notTemporal := masters.servers[0].Addr()
 	if code, out, errs := runCLI(t, masters.env, "locks", "--temporal", notTemporal); code != 0 || !strings.Contains(out, "acme") ||
-		!strings.Contains(errs, "may lack their mark") {
+		!strings.Contains(errs, "cannot check all holders in Temporal") {
 		t.Errorf("without Temporal: got exit code %d, output %q, errors %q; want the list, and a warning", code, out, errs)
 	}
 }

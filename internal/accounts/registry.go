@@ -170,7 +170,7 @@ func (r *Registry) note(err error) {
 		return
 	}
 	r.warned.Do(func() {
-		r.log.Warn("this worker shares nothing about the limits of HTTP APIs with the others; "+
-			"allow its Redis user EVAL, EVALSHA, TIME, GET and SET", "error", err)
+		r.log.Warn("this worker cannot share the rate limits of HTTP APIs through Redis, and uses its own copy; "+
+			"if the error is a denied permission, allow its Redis user EVAL, EVALSHA, TIME, GET and SET", "error", err)
 	})
 }

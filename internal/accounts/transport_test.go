@@ -192,7 +192,7 @@ func (c *closer) Close() error {
 
 func TestWait_that_ends_returns_the_last_rejection_or_says_why(t *testing.T) {
 	for why, end := range map[string]func(*scene) context.Context{
-		"Transport.MaxWait": func(s *scene) context.Context {
+		"Transport.MaxWait has expired": func(s *scene) context.Context {
 			s.transport.MaxWait = 20 * time.Second
 			return s.Context()
 		},
@@ -394,7 +394,7 @@ func TestDenial_is_logged_once_and_fails_no_request(t *testing.T) {
 			s.call(s.a, "call", 10)
 			pass(time.Second)
 		}
-		if n := strings.Count(s.a.log.String(), "EVALSHA"); n != 1 {
+		if n := strings.Count(s.a.log.String(), "if the error is a denied permission, allow its Redis user EVAL, EVALSHA"); n != 1 {
 			t.Errorf("got the log %q; want one warning with the remedy", s.a.log)
 		}
 	})

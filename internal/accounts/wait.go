@@ -38,7 +38,7 @@ type wait struct {
 }
 
 var (
-	errMaxWait     = errors.New("that is Transport.MaxWait; raise it, or lower the Concurrency of the task queue so that fewer requests wait")
+	errMaxWait     = errors.New("Transport.MaxWait has expired; raise it, or lower the Concurrency of the task queue so that fewer requests wait")
 	errRerouted    = errors.New("another response has shown that the request has another limit")
 	errWorkerStops = errors.New("the worker is stopping")
 )

@@ -187,7 +187,7 @@ func TestWaitOnAWorkerWhoseClientLacksThePlugin(t *testing.T) {
 
 	s.proxy.Heal()
 	must(t, run.Get(ctx, nil))
-	if lines := logLines(s.log, "give the plugin to the client"); len(lines) != 1 {
+	if lines := logLines(s.log, "put the plugin in client.Options.Plugins"); len(lines) != 1 {
 		t.Errorf("got the log lines %q; want one", lines)
 	}
 }

@@ -88,7 +88,8 @@ func isOutage(err error) bool {
 func (s *syncer) flush() {
 	for s.hasUnsent() {
 		if err := s.sync(); err != nil {
-			s.log.Warn("spent tokens or backoffs of this process did not reach Redis", "error", err)
+			s.log.Warn("the last calls of Spend or Backoff in this process may not have reached Redis, "+
+				"so other workers may not count them", "error", err)
 			return
 		}
 	}
@@ -247,7 +248,7 @@ func (s *syncer) continueAlone(err error) {
 	defer s.mu.Unlock()
 	if !s.denied {
 		s.log.Warn("this worker ignores overrides of limits, and shares no token budget or backoff; "+
-			"allow its Redis user EVAL, EVALSHA, TIME, GET, GETRANGE and SET", "error", err)
+			"if the error is a denied permission, allow its Redis user EVAL, EVALSHA, TIME, GET, GETRANGE and SET", "error", err)
 	}
 	s.denied = true
 	now := time.Now()
