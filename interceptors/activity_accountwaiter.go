@@ -21,20 +21,20 @@ import (
 type accountWaiter struct {
 	waiter   *waiter
 	registry *accounts.Registry
-	code     context.Context // the activity's, which a request's own context may outlive
+	code     context.Context // the activity's context, which a request's context may outlive
 
 	mu          sync.Mutex
 	current     *sharedWait  // nil while no request waits
-	longWaits   int          // requests that have reported, and still wait
+	longWaits   int          // waiting requests that have reported a forecast
 	speaker     *accountWait // the request whose forecast is shown, or nil
 	shown       accounts.Forecast
-	isWaiting   bool // the last status that it has published
+	isWaiting   bool // the last published status is WAITING
 	hasReturned bool
 	wasCanceled bool // a request got its last rejection only because the activity was canceled
 }
 
-// withAccounts returns a context whose requests a Transport limits, except in a test environment. Pass the error of the
-// code through returned.
+// withAccounts returns a context whose requests a Transport limits, except in a test environment. When the activity's
+// code returns, pass its error to returned, and use the result.
 func withAccounts(code context.Context, w *waiter) (_ context.Context, returned func(error) error) {
 	var registry *accounts.Registry
 	if w.wrongNamespace == nil && !isOfTestEnvironment(w.info.WorkflowExecution.RunID) {
@@ -47,8 +47,9 @@ func withAccounts(code context.Context, w *waiter) (_ context.Context, returned 
 	return accounts.NewContext(code, a), a.noteReturn
 }
 
-// noteReturn keeps requests that outlive the code from publishing a status after the attempt's last. It returns the
-// error of the attempt: code that took its cancellation for a rejection would fail a workflow that was canceled.
+// noteReturn records that the activity's code has returned, so that requests that outlive it publish no more
+// statuses. It returns the attempt's error. If a cancellation has ended a request's wait, the code saw only the
+// provider's rejection. Returning that error would fail a workflow that was merely canceled.
 func (a *accountWaiter) noteReturn(err error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -81,7 +82,8 @@ func (a *accountWaiter) BeginWait() accounts.Wait {
 	return &accountWait{of: a, shared: a.current}
 }
 
-// report shows the forecasts of one request, until that has ended its wait.
+// report publishes how long a request expects to wait. If several requests wait, only one of them is shown, until its
+// wait ends.
 func (a *accountWaiter) report(w *accountWait, f accounts.Forecast) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

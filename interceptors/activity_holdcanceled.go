@@ -37,8 +37,8 @@ func (w *waiter) withCancelRequests(ctx context.Context) (_ context.Context, end
 	}
 }
 
-// awaitCanceled stands for the code of hold.AwaitActivity. A workflow does not know the ids of its activities, so this
-// waits for all canceled ones that have started since the first of the hold's was scheduled.
+// awaitCanceled implements hold.AwaitActivity. A workflow does not know the ids of its activities, so this waits for
+// all canceled activities that have started since the time in the header's CanceledSince.
 func (w *waiter) awaitCanceled(ctx context.Context) (any, error) {
 	if w.watcher == nil || w.env.CanceledSince.IsZero() {
 		return nil, w.policyError(errNoClaim)
@@ -90,8 +90,9 @@ func (w *waiter) waitForCanceled(ctx context.Context) error {
 	return nil
 }
 
-// waitInLastAttempt keeps an activity from using up its last attempt in the wait: a refund that overtakes its charge
-// is better than none. Such an attempt waits for a third of its time, and longer only if the server grants more.
+// waitInLastAttempt limits the wait for canceled activities if no retry would follow this attempt. Otherwise the
+// attempt could time out before its code starts, and a compensation that runs too early is better than none. Such an
+// attempt waits for a third of its time, and longer only if the server grants more.
 func (w *waiter) waitInLastAttempt(ctx context.Context) (isOver bool) {
 	hasTimeForRetry := w.clock.HasTimeForRetry(w.info.RetryPolicy)
 	remaining := time.Until(w.clock.Deadline())
@@ -169,7 +170,8 @@ func (w *waiter) comesAfter(a activitytask.Canceled) bool {
 	})
 }
 
-// timeLeftFor does not compare the server's clock with the worker's.
+// timeLeftFor returns how much longer the attempt may wait for the activities of c. It subtracts only times of the
+// same clock, because the clocks of the server and the worker may differ.
 func (w *waiter) timeLeftFor(c cancellation) time.Duration {
 	return min(c.Until.Sub(w.info.StartedTime), cancelGrace) - time.Since(w.requeuer.arrived)
 }

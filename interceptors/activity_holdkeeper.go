@@ -18,8 +18,9 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// holdKeeper is an attempt's part in the holds of RunLocked and RunLimited. The two activities of a hold have no
-// code. They do their work where others prepare, and so wait like those:
+// holdKeeper acquires, checks and releases the holds of RunLocked and RunLimited for one attempt. The activities that
+// acquire and release a hold have no code of their own. Their work happens in the steps before an activity's code, so
+// they wait like any other activity:
 //
 //	the activity that acquires   find, waits for a lease like WithLock, keep
 //	an activity inside           check, and the same at each renewal interval while its code runs
@@ -29,7 +30,7 @@ import (
 type holdKeeper struct {
 	*call
 	grant  hold.Grant       // the result of the activity that acquires
-	leases []*locking.Lease // of the locks that the activity is inside, the outermost first
+	leases []*locking.Lease // the leases of the enclosing RunLocked calls, outermost first
 }
 
 var (
@@ -37,7 +38,7 @@ var (
 	errNoClaim = errors.New("only RunLocked and RunLimited can schedule this activity, on a worker with the plugin")
 )
 
-// isOwnStep reports whether the activity is one of the two.
+// isOwnStep reports whether the activity acquires or releases a hold.
 func (k *holdKeeper) isOwnStep() bool { return k.acquires() || k.releases() }
 
 func (k *holdKeeper) acquires() bool { return k.info.ActivityType.Name == hold.AcquireActivity }
@@ -46,7 +47,8 @@ func (k *holdKeeper) releases() bool { return k.info.ActivityType.Name == hold.R
 
 func (k *holdKeeper) isInside() bool { return k.env.Holds != nil }
 
-// store returns nil if the host's lock manager has no holds. validate rejects such an attempt.
+// store returns the store of holds, or nil if the host's lock manager does not support holds. validate rejects such an
+// attempt.
 func (k *holdKeeper) store() hold.Store[*locking.Lease] {
 	if manager, ok := k.res.Locks.(private.Owner[hold.Store[*locking.Lease]]); ok { // a program may have its own
 		return private.Of(manager)
@@ -54,7 +56,8 @@ func (k *holdKeeper) store() hold.Store[*locking.Lease] {
 	return nil
 }
 
-// validate returns an error if the attempt cannot do its part. locks and limits are what it takes itself.
+// validate returns an error if the attempt cannot acquire, check or release its holds. locks and limits are what it
+// takes itself.
 func (k *holdKeeper) validate(locks []string, limits []limit) error {
 	switch {
 	case !k.isOwnStep() && !k.isInside():
@@ -77,15 +80,16 @@ func (k *holdKeeper) validate(locks []string, limits []limit) error {
 	return nil
 }
 
-// claimOf returns the claim of a hold. It depends on the activity's run, so after a reset it names no hold.
+// claimOf returns the claim that identifies a hold in Redis. It includes the run id, so a run that was reset does not
+// own the holds of the original run.
 func (k *holdKeeper) claimOf(ref holdRef) hold.Claim {
 	run := k.info.WorkflowExecution
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", k.info.Namespace, run.ID, run.RunID, ref.Number))
 	return hold.Claim{Name: ref.Name, ID: base64.RawURLEncoding.EncodeToString(sum[:16])}
 }
 
-// find looks for the hold of an earlier attempt that could not report it. Otherwise the activity that acquires
-// would wait for its own hold.
+// findExistingHold looks for a hold that an earlier attempt has acquired, but could not report to Temporal. Otherwise
+// the activity that acquires would wait for its own hold.
 func (k *holdKeeper) find(ctx context.Context) (isFound bool, err error) {
 	if !k.acquires() {
 		return false, nil
@@ -100,7 +104,7 @@ func (k *holdKeeper) find(ctx context.Context) (isFound bool, err error) {
 	return err == nil, err
 }
 
-// keep turns the lease of the activity that acquires into the hold.
+// turnLeaseIntoHold hands the attempt's lease over to the workflow, if this is the activity that acquires a hold.
 func (k *holdKeeper) keep(ctx context.Context, locks *locker) (err error) {
 	if !k.acquires() {
 		return nil
@@ -136,7 +140,7 @@ func (k *holdKeeper) check(ctx context.Context) error {
 		switch {
 		case errors.Is(err, hold.ErrNotHeld) && ref.isLock():
 			return holdLost(ref.Name)
-		case errors.Is(err, hold.ErrNotHeld): // a lost permit fails nothing
+		case errors.Is(err, hold.ErrNotHeld): // the activity continues without a lost permit
 		case err != nil:
 			return err
 		case ref.isLock():
@@ -148,22 +152,22 @@ func (k *holdKeeper) check(ctx context.Context) error {
 	return nil
 }
 
-// explain returns the error of code that has returned err. A result stays valid, because the next activity or the
-// release reports the loss.
+// explain returns the attempt's error, given that the code has returned err: it reports the loss of an enclosing lock,
+// if there was one. A successful result stays valid, because the next activity or the release reports the loss.
 func (k *holdKeeper) explain(ctx context.Context, err error) error {
 	if err == nil || temporal.IsCanceledError(context.Cause(ctx)) {
 		return err
 	}
 	for _, lease := range k.leases {
 		cause := lease.Err()
-		if errors.Is(cause, locking.ErrLost) && !errors.Is(cause, locking.ErrClosed) { // a worker that stops takes no hold with it
+		if errors.Is(cause, locking.ErrLost) && !errors.Is(cause, locking.ErrClosed) { // a hold survives the stop of a worker
 			return fmt.Errorf("%w; the activity returned: %s", holdLost(lease.Resource()), history.ReasonOf(err))
 		}
 	}
 	return err
 }
 
-// stopChecks ends the leases of check. The holds stay.
+// stopChecks releases the local leases through which check watches the enclosing holds. The holds stay in Redis.
 func (k *holdKeeper) stopChecks(ctx context.Context) {
 	for _, lease := range k.leases {
 		_ = lease.Release(ctx)
@@ -171,7 +175,7 @@ func (k *holdKeeper) stopChecks(ctx context.Context) {
 	k.leases = nil
 }
 
-// end releases the hold, and fails if its lock was gone.
+// releaseHold releases the hold, and fails if its lock was gone.
 func (k *holdKeeper) end(ctx context.Context) error {
 	ref := *k.env.Hold
 	err := k.store().Release(ctx, k.claimOf(ref), ref.Grant)
@@ -193,7 +197,8 @@ func (k *holdKeeper) mustRetry(f *fault) bool {
 	return k.releases() && k.env.Hold != nil && k.env.Hold.Grant.Token != "" && f.errType != LeaseLost
 }
 
-// result stands for the code of the two activities.
+// result runs in place of the code of the activities that acquire and release a hold. For the former, it returns the
+// granted hold.
 func (k *holdKeeper) result(context.Context) (result any, _ error) {
 	if k.acquires() {
 		granted := *k.env.Hold

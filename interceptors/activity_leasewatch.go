@@ -12,7 +12,7 @@ import (
 
 // leaseWatch watches code that runs under locks or permits.
 type leaseWatch struct {
-	hasName bool // it holds a lock or permit by name, or its workflow does
+	hasName bool // the activity or its workflow holds a lock or a named limit's permit
 	leases  []*locking.Lease
 	permit  *queuelimit.Permit    // nil: none
 	watcher *activitytask.Watcher // nil: there is no server
@@ -55,7 +55,8 @@ func (l leaseWatch) watch(ctx context.Context) (_ context.Context, end func()) {
 	}
 }
 
-// afterGivenUp calls f after a heartbeat timeout, and when the workflow of a holder with a name has closed.
+// afterGivenUp calls f when Temporal has given up on the attempt: after a heartbeat timeout or, if hasName is set,
+// when the workflow has closed.
 func (l leaseWatch) afterGivenUp(f func()) (stop func()) {
 	if l.watcher == nil {
 		return func() {}

@@ -32,7 +32,7 @@ type locker struct {
 	onWait func(*waitlist.Ticket, waitlist.Turn) error
 
 	locks  []string // in the order in which the code gets their leases
-	limits []limit  // by name
+	limits []limit  // sorted by name
 	held   []grant
 }
 
@@ -89,8 +89,8 @@ func (l *locker) acquire(ctx context.Context, giveUp time.Time) (err error) {
 	return l.acquirePermits(ctx, giveUp)
 }
 
-// acquirePermits waits for a permit of one limit, and then takes those of the others if they are free. If one is
-// not, it releases all permits and waits for that one. So a tenant that has used up its own limit holds no permits
+// acquirePermits waits for a permit of one limit, and then takes permits of the other limits if they are free. If one
+// is not, it releases all permits and waits for that one. So a tenant that has used up its own limit holds no permits
 // of a limit that it shares with others.
 func (l *locker) acquirePermits(ctx context.Context, giveUp time.Time) error {
 	locks := len(l.held)
@@ -115,7 +115,8 @@ var errFull = errors.New("no permit is free")
 // hold what the other needs would otherwise both release it and retry forever.
 const tieBreak = 100 * time.Millisecond
 
-// takeOtherPermits returns errFull with the first limit that has no free permit.
+// takeOtherPermits takes a permit of each limit other than held. It returns errFull with the first limit that has no
+// free permit.
 func (l *locker) takeOtherPermits(ctx context.Context, held limit) (full limit, _ error) {
 	for _, other := range l.limits {
 		if other == held {
@@ -248,7 +249,7 @@ func (l *locker) request(
 		return nil
 	case errors.Is(cause, errRetryRequest):
 		return errRetryRequest
-	case cause != nil && ctx.Err() == nil: // of onWait
+	case cause != nil && ctx.Err() == nil: // onWait has ended the wait
 		return cause
 	case errors.Is(err, locking.ErrNotAcquired) && hasWaited:
 		return cmp.Or(onWait(ticket, ticket.Turn()), errRetryRequest)

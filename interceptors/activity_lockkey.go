@@ -14,7 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// keyFunction is a function of the user's that names the locks of a policy.
+// keyFunction is Options.LockKey or one of Options.LockKeys, which return the names of the locks for Policy.Lock.
 type keyFunction struct {
 	*call
 	option  string // its name in errors and logs
@@ -43,15 +43,15 @@ func locksOfPolicy(ctx context.Context, c *call) ([]string, error) {
 	return names, err
 }
 
-// keyResult is how a keyFunction has ended.
+// keyResult is what a keyFunction has returned, or the value of its panic.
 type keyResult struct {
 	names    []string
 	err      error
 	panicked any
 }
 
-// await calls the function, and waits until it returns or has used its time. It has no context, so one that hangs is left
-// behind on its goroutine.
+// await calls the key function, and waits until it returns or functionTimeout expires. Key functions take no context,
+// so one that hangs is left behind on its goroutine.
 func (f keyFunction) await(ctx context.Context) ([]string, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err

@@ -11,16 +11,16 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 )
 
-// queueLimit is the limit of a task queue. The zero value is that of a task queue without one.
+// queueLimit is the limit of a task queue. The zero value means no limit.
 type queueLimit struct {
-	name string           // of the task queue
+	name string           // the name of the task queue
 	pool *queuelimit.Pool // nil in a test environment, where the limit has no effect
 	task queuelimit.Task
 }
 
 func (l *queueLimit) isEnforced() bool { return l.pool != nil }
 
-// queuePermit is an attempt's part in the limit of its task queue.
+// queuePermit acquires and holds the permit that an attempt needs on a task queue with a limit.
 type queuePermit struct {
 	queueLimit
 	permit *queuelimit.Permit
@@ -86,7 +86,8 @@ func (q *queuePermit) release() {
 	q.permit = nil
 }
 
-// handOver is release after the code has run under a lock or limit for which others wait.
+// handOver releases the permit so that an attempt that waits for this attempt's lock or limit can get it next; see
+// queuelimit.Permit.HandOver.
 func (q *queuePermit) handOver() {
 	q.permit.HandOver()
 	q.permit = nil

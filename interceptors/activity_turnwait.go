@@ -18,11 +18,11 @@ import (
 // attempt is requeued.
 type turnWait struct {
 	*waiter
-	asked  time.Time // when the attempt first asked for them
+	asked  time.Time // when the attempt first requested its locks and permits
 	giveUp time.Time // see Options.LockWait
 
-	unknown     rediserr.UnknownRetries         // since the attempt last waited for failedName
-	failedName  limits.ID                       // of the last request that got an unknown reply
+	unknown     rediserr.UnknownRetries         // counts unknown replies of Redis since the last wait for failedName
+	failedName  limits.ID                       // the lock or limit whose request last got an unknown reply
 	started     time.Time                       // zero until the attempt has to wait, and again after a missed turn
 	hasStalled  bool                            // it had to release its locks, because permits of its task queue rarely become free
 	waitsFor    blocker                         // the last reason
@@ -59,7 +59,7 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 			return err
 		}
 
-		t.hasStalled = t.queue.pool.LongestWait() >= idleHold/2 // that figure lags
+		t.hasStalled = t.queue.pool.LongestWait() >= idleHold/2 // half, because LongestWait lags behind
 		leaveLines := t.locks.releaseButStayInLine(ctx, t.queue.blocker())
 		err = t.takePermit(ctx)
 		leaveLines()
@@ -86,8 +86,8 @@ func (t *turnWait) takePermitWithLocks(ctx context.Context) error {
 	})
 }
 
-// checkLine is called about once a second while the attempt waits in a line. It returns an error if the attempt has
-// to wait in another way: for Redis, or in Temporal.
+// checkLine publishes the attempt's wait for a lock or limit, and decides whether it continues. It is called about once
+// a second. It returns an error if the attempt has to wait in another way: for Redis, or in Temporal.
 func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn waitlist.Turn) error {
 	why, _ := turn.Blocker.(blocker)
 	if err := t.startOrContinue(ctx, why); err != nil {
@@ -110,7 +110,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	switch {
 	case requeuesEarly:
 		return &waitError{why: why, delay: min(turn.Delay, maxDelay), ticket: ticket}
-	case heldInVirtualTime: // which stands still while an attempt runs
+	case heldInVirtualTime: // a test environment's time stands still while an attempt runs
 		return &waitError{why: why}
 	case !time.Now().Before(t.giveUp):
 		return &waitError{why: why}
@@ -123,14 +123,15 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 // permits rarely become free, an activity whose lock is always busy would otherwise never have both.
 const permitGrace = 1200 * time.Millisecond
 
-// checkQueue is checkLine for an attempt that waits for a permit of its task queue.
+// checkQueue decides whether an attempt keeps waiting in the worker for a permit of its task queue. It returns an error
+// if the attempt has to wait for Redis or in Temporal instead.
 func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	if err := t.startOrContinue(ctx, why); err != nil {
 		return err
 	}
 	t.status.publishEvent(ctx, why.event(false))
-	// Those that have waited in a line would all start when the limit opens again, ahead of the backlog. A token
-	// budget paces most of them instead.
+	// Requeue the attempts that have waited in a line while the limit is paused. Otherwise they would all start when it
+	// opens again, ahead of the backlog. A token budget needs no requeue, because it starts most of them gradually.
 	isStopped := why.state.Reason != limits.Budget && why.isStoppedFor(readyGrace)
 	if isStopped && t.queue.task.HadPermit && t.requeuer.maxEarlyDelay() > 0 {
 		return &waitError{why: why}
@@ -227,7 +228,7 @@ func (t *turnWait) publishInLine(ctx context.Context, ticket *waitlist.Ticket, t
 // blocker is why an attempt waits for its turn.
 type blocker struct {
 	id      limits.ID
-	state   limits.State    // of a limit
+	state   limits.State    // set if the attempt waits for a limit
 	waiting locking.Waiting // zero if the attempt has not asked Redis for a lock or permit
 }
 

@@ -60,9 +60,9 @@ func (s *waitSpans) end() {
 	}
 }
 
-// addRequeues adds the span of all requeues before the attempt, unless that is requeued too. No attempt knows when the
-// one before it ended, so the span starts when the activity was scheduled. After an attempt that has run, that would
-// be untrue, and there is no span.
+// addRequeues adds one span that covers all requeues before this attempt, unless this attempt is requeued too. The span
+// starts when the activity was scheduled, because no attempt knows when the previous one ended. If an earlier attempt
+// has run the code, such a span would include that run, so none is added.
 func (s *waitSpans) addRequeues(ctx context.Context, r *requeuer) {
 	requeued := s.clock.Requeued()
 	isFirstTry := s.info.Attempt-requeued == 1

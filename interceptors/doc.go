@@ -7,8 +7,8 @@
 //	ctx = interceptors.WithTask(ctx, "charge-card")     // the name in status events
 //	err := workflow.ExecuteActivity(ctx, "Charge").Get(ctx, nil)
 //
-// A [Policy] for each activity type selects the steps, and [WithPolicy] overrides it for a call. An activity that
-// needs Redis is requeued if its Temporal namespace is not the one in the worker's keys.
+// A [Policy] for each activity type selects the steps, and [WithPolicy] overrides it for a call. A worker's key prefix
+// belongs to one Temporal namespace. An activity of another namespace is requeued if it needs Redis.
 //
 // Most programs need only the With functions, [RunLocked] and [RunLimited], which the root package has too. Activities that
 // wait for a lock, a permit or Redis use no slot and none of their start-to-close timeout.
@@ -24,7 +24,9 @@
 //   - No activity runs more often than its retry policy allows, in any mix of workers.
 //   - The code of an activity that was canceled or terminated during a wait of a second or more does not start.
 //   - Workflow code does no I/O and adds no command, marker or event to history, only a header. A history recorded
-//     without the plugin replays with it, and vice versa. Only RunLocked and RunLimited schedule activities.
+//     without the plugin replays with it, and vice versa; docs/deploying.md describes one exception, for Selector
+//     callbacks. Only explicit calls schedule activities: RunLocked, RunLimited, and KeepConfigs, PinConfigs and
+//     DeleteConfigs of package activities.
 //   - Publishing never blocks or fails a workflow or an activity.
 //   - The final status of a workflow is what Temporal's history records. If the worker's client lacks the plugin,
 //     it is what the code returned.

@@ -17,8 +17,8 @@ const (
 	// except for the lock of RunLocked, which no retry gets back.
 	LeaseLost = "LeaseLost"
 	// ConfigNotFound: the config that the ref names is not in Redis, or RequireEncryption rejects it, and this
-	// worker's redisstate.Options.Source did not restore it. Retryable, with a
-	// next-retry delay, since another worker or the program may save it.
+	// worker's redisstate.Options.Source did not restore it. Retryable, since another worker or the program may
+	// save it.
 	ConfigNotFound = "ConfigNotFound"
 	// ConfigTooNew: the config was written by a newer release of this module,
 	// as happens in a rolling upgrade. Retryable, since an upgraded worker can

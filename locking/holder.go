@@ -34,12 +34,13 @@ const maxHolder = 256
 type holder struct {
 	By string `json:"by"` // Options.Holder
 	At int64  `json:"at"` // when it requested the lock: microseconds on the clock of its machine
-	// Yields marks the versions that leave wake-ups to older waiters (see legacyTTL). grant.lua expects it right after At.
+	// Yields is true if the holder's version leaves wake-ups to older waiters (see legacyTTL). grant.lua expects it right
+	// after At.
 	Yields   bool   `json:"yields,omitempty"`
 	Task     string `json:"task,omitempty"`
 	Workflow string `json:"workflow,omitempty"`
-	Places   int    `json:"of,omitempty"`      // WithPlaces
-	Highest  int    `json:"highest,omitempty"` // WithHighestPlace
+	Places   int    `json:"of,omitempty"`      // the argument of WithPlaces
+	Highest  int    `json:"highest,omitempty"` // the argument of WithHighestPlace
 	Fence    uint64 `json:"fence,omitempty"`   // only in a hold, and on a master that got the lock after a renewal
 	// Hold is nil for a lease. hold.lua expects it right after Fence.
 	Hold *hold.Run `json:"hold,omitempty"`

@@ -20,7 +20,7 @@ type leftovers struct {
 	*background
 	mu    sync.Mutex
 	locks []*leftover  // the goroutine runs while there are any, and releases the first
-	ids   map[any]bool // of those locks
+	ids   map[any]bool // the ids of the entries in locks
 }
 
 // leftover is one lock or hold on the master.

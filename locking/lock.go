@@ -80,7 +80,7 @@ type search struct {
 // waiter is the first acquisition of a process for its target, while it waits for a release.
 type waiter struct {
 	target
-	keys      lockKeys // of the lock, or of any permit of the limit
+	keys      lockKeys // the keys of the lock, or of any permit of the limit
 	inProcess int      // number of acquisitions of this process that wait, this one included
 
 	rank   urgency.Waiter

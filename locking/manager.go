@@ -32,7 +32,7 @@ type Manager struct {
 	masters    masters
 	turns      turns
 	now        clock
-	quarantine time.Duration // of the masters; it limits the TTL of leases; 0: none
+	quarantine time.Duration // see Options.Quarantine; no lease may have a longer TTL; 0 means none
 
 	onRefusal func(name string, permits int, oldest time.Time) // see hold.Store; may be nil
 
@@ -44,7 +44,9 @@ type Manager struct {
 
 // New returns a [Manager] on one master. See [NewQuorum].
 //
-// With the plugin, the usual way to get a Manager is Plugin.Locks.
+// With the plugin, the usual way to get a Manager is Plugin.Locks. New and NewQuorum read no environment variables, so
+// they ignore REDIS_NAMESPACE. To share locks with the plugin's workers, set [Options.Namespace] to their key prefix:
+// the value of REDIS_NAMESPACE if they use it, and by default "temporal-redis:<Temporal namespace>".
 func New(client redis.UniversalClient, opts Options) (*Manager, error) {
 	return NewQuorum([]redis.UniversalClient{client}, opts)
 }
@@ -226,11 +228,11 @@ func (m *Manager) Raise(ctx context.Context, resource string, fence uint64) erro
 	return m.masters.raise(ctx, keysOf(m.space, resource, noPermit), fence)
 }
 
-// List returns all locks and held permits of the namespace, sorted by name and permit number, with those of task
+// List returns all locks and held permits of the namespace, sorted by name and permit number, with the permits of task
 // queues last. It scans all keys of every master once, which takes seconds for each million keys, so use it for
 // diagnostics only. A lock that is acquired during the scan may be missing. Each round trip has a timeout of 10 s, and
-// only ctx bounds the whole call. Errors: [ErrUnavailable] if fewer than a majority of the masters responded, [ErrDenied],
-// [ErrClosed].
+// only ctx bounds the whole call. Errors: [ErrUnavailable] if fewer than a majority of the masters responded,
+// [ErrDenied], [ErrClosed].
 func (m *Manager) List(ctx context.Context) ([]Held, error) {
 	if !m.beginTask() {
 		return nil, fmt.Errorf("locking: list: the manager is %w", ErrClosed)
@@ -262,9 +264,9 @@ func (m *Manager) GrantsIn(ctx context.Context) ([]time.Duration, error) {
 	return m.masters.grantsIn(ctx)
 }
 
-// Close shuts the Manager down: waiting acquisitions return [ErrClosed], and leases that are still held end with
-// cause [ErrLost] and are released. Close waits for that. If ctx is done first, Close returns its error, and the
-// shutdown finishes in the background within seconds. Close may be called more than once.
+// Close shuts the Manager down: waiting acquisitions return [ErrClosed], and leases that are still held end with a
+// cause that wraps [ErrLost], and are released. Close waits for that. If ctx is done first, Close returns its error,
+// and the shutdown finishes in the background within seconds. Close may be called more than once.
 func (m *Manager) Close(ctx context.Context) error {
 	select {
 	case <-m.stop():
@@ -274,7 +276,8 @@ func (m *Manager) Close(ctx context.Context) error {
 	}
 }
 
-// telemetryOf returns where the metrics and spans of a lease go. Those of a task queue's limit are discarded.
+// telemetryOf returns where the metrics and spans of a lease go. For the permits of a task queue's limit, they are
+// discarded.
 func (m *Manager) telemetryOf(taskQueue bool) *telemetry.Telemetry {
 	if taskQueue {
 		return telemetry.Discard()
@@ -282,10 +285,10 @@ func (m *Manager) telemetryOf(taskQueue bool) *telemetry.Telemetry {
 	return m.telemetry
 }
 
-// AcquireAll acquires the leases on several resources, in the order of their names, so that callers with
-// overlapping resources cannot deadlock. It returns them in the order of resources; a resource that is named twice
-// is acquired once. [WithWait], or [Options.Wait], limits the total wait. After an error none is held. Errors are those
-// of Acquire; [ErrNotAcquired] is also returned if a lease was lost during the wait for others.
+// AcquireAll acquires the leases on several resources, in the order of their names, so that callers with overlapping
+// resources cannot deadlock. It returns them in the order of resources; a resource that is named twice is acquired
+// once. [WithWait], or [Options.Wait], limits the total wait. After an error none is held. It returns the same errors
+// as Acquire; [ErrNotAcquired] is also returned if a lease was lost during the wait for others.
 func AcquireAll(ctx context.Context, m LockManager, resources []string, opts ...Option) ([]*Lease, error) {
 	opts = append(slices.Clone(opts), withWaitCountedFrom(time.Now()))
 	names := slices.Compact(slices.Sorted(slices.Values(resources)))

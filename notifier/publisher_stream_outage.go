@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Stream events bypass the queue, and an engine waits for each of them. If each waited for Timeout during an outage, the
-// engine's task would time out. So they fail immediately while the line of their master has an outage.
+// Stream events bypass the queue, and Compozy's engine waits for each of them. If each waited for Timeout during an
+// outage, the engine's task would time out. So they fail immediately while the line of their master has an outage.
 
 const (
 	// minOutage is how long after a failure stream events are still sent. After a sporadic error, the line's sender succeeds
@@ -17,7 +17,8 @@ const (
 	probeEvery = 500 * time.Millisecond
 )
 
-// streamOutage is what the outage of a line means for stream events. The zero value lets them pass.
+// streamOutage is the failure because of which stream events for a master are rejected immediately. With the zero value
+// they are sent.
 type streamOutage struct {
 	err   error
 	since time.Time
@@ -60,7 +61,8 @@ func (q *queue) checkStream(workflowID string, probe streamProbe) error {
 	return l.streams.err
 }
 
-// streamProbe reports whether stream events may be sent again. It takes probeEvery if not.
+// streamProbe reports whether stream events may be sent again. If not, it returns only after probeEvery, so that the
+// caller can loop.
 type streamProbe func(workflowID string) bool
 
 // startProbes probes in the background until the line's outage is over, so that a stream that is quiet meanwhile loses no

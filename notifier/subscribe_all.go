@@ -55,7 +55,7 @@ type followed struct {
 	since        time.Time // when the subscription began
 	wasPostponed bool
 	ended        chan struct{} // closed when forward has returned
-	at           position      // of the last event that was delivered; forward owns it until ended is closed
+	at           position      // after the last event that was delivered; forward owns it until ended is closed
 }
 
 func (w *followed) isOpen() bool {

@@ -21,7 +21,8 @@
 //	draining   the worker is stopping: it no longer polls, and its activities finish
 //	closed     after Close; final
 //
-// Stopping a worker takes up to 11 s longer than without the plugin.
+// The plugin sets WorkerStopTimeout to 30 s if it is unset, so a stop waits for running activities. The plugin itself
+// needs up to 11 s more.
 //
 // # Promises
 //

@@ -24,9 +24,9 @@ type doctorCommand struct {
 	speed    bool   // run a workflow
 	asJSON   bool
 	findings []finding
-	notes    []string // for standard error
+	notes    []string // remarks that go to the standard error
 
-	limit *view.Limit // of the task queue; nil if no worker has one, or Redis cannot be read
+	limit *view.Limit // the task queue's limit; nil if no worker has one, or Redis cannot be read
 }
 
 // finding is the result of one check.
@@ -129,8 +129,8 @@ func (d *doctorCommand) addUnchecked(deployment, subject, remedy string) {
 	}
 }
 
-// noteForAdministrator reports a check that needs a permission which workers should not have. That is no finding, because
-// a correct deployment would always have it.
+// noteForAdministrator notes that a check was skipped, because it needs a permission which workers should not have. It
+// adds no warning, because every correct deployment would get that warning.
 func (d *doctorCommand) noteForAdministrator(subject, permission string) {
 	note := "note: not checked: " + subject + "; unless Redis is managed, run doctor once as an administrator (" + permission + ")"
 	if !slices.Contains(d.notes, note) {

@@ -15,8 +15,8 @@ var replayedCalls = []call{
 	"rpush KEY 1", "ltrim KEY 0 0", "zadd KEY 1 m", "zrem KEY m",
 }
 
-// checkDefaultUser checks the permissions of the user default. Some servers load the append-only file as that user, even
-// if it is disabled, and silently drop the transactions that it may not run.
+// checkDefaultUser checks the permissions of the ACL user "default". Some servers load the append-only file as that
+// user, even if it is disabled, and silently drop the transactions that it is not allowed to run.
 func checkDefaultUser(ctx context.Context, d *doctorCommand, master checkedMaster) {
 	info := master.client.InfoMap(ctx, "persistence")
 	mayHaveFile := info.Item("Persistence", "aof_enabled") == "1" || rediserr.ReasonOf(info.Err()) == rediserr.ReasonDenied
@@ -35,7 +35,7 @@ func checkDefaultUser(ctx context.Context, d *doctorCommand, master checkedMaste
 	}
 }
 
-// dryRunAsDefault returns, for each of replayedCalls, OK or why the user default may not run it.
+// dryRunAsDefault returns, for each of replayedCalls, OK or why the ACL user "default" is not allowed to run it.
 func dryRunAsDefault(ctx context.Context, master checkedMaster) (replies []*redis.StringCmd, checked bool) {
 	// A worker's user may not call ACL. Trying would add an entry to ACL LOG, on which operators alert.
 	const mayDryRun = "return redis.acl_check_cmd('acl', 'dryrun', 'default', 'ping')"

@@ -92,7 +92,8 @@ type extensionTest struct{ client client.Client }
 
 const responseSignal = "response"
 
-// workflow waits with a timer of the server, so that a server whose timers are late does not pass by that.
+// workflow runs the activity, and checks whether its attempt outlives the original timeout. It waits with a timer of
+// the server, so that a server whose timers are all late does not pass the test by accident.
 func (t extensionTest) workflow(ctx workflow.Context) (result extensionResult, err error) {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{
 		StartToCloseTimeout: shortTimeout, ScheduleToCloseTimeout: shortTimeout, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1},

@@ -20,7 +20,8 @@ func checkShard(ctx context.Context, d *doctorCommand, master checkedMaster) {
 	}
 	self := nodes[i]
 
-	// A Cluster may have no replicas on purpose. After a failover, it does not record whose replica the old master will be.
+	// A Cluster may have no replicas on purpose, so a replica is expected only if one is listed for this master, or if
+	// some master has been replaced in a failover. The Cluster does not record whose replica that old master will become.
 	needsReplica := slices.ContainsFunc(nodes, func(n clusterNode) bool { return n.masterID == self.id || n.isReplacedMaster() })
 	checkReplicas(ctx, d, master, needsReplica)
 

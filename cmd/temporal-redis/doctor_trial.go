@@ -32,7 +32,7 @@ type trial struct {
 	lockMasters   []redis.UniversalClient
 	space         keys.Space
 	channelPrefix string
-	name          string // of the config, the lock and the workflow
+	name          string // the name of the trial's config, lock and workflow
 }
 
 func newTrial(d *doctorCommand, plugin *worker.Plugin, configs *redisstate.Conn, lockMasters []*redisstate.Conn, space keys.Space) *trial {
@@ -119,8 +119,8 @@ func (t *trial) lock(ctx context.Context) error {
 	return lease.Release(ctx)
 }
 
-// permit uses a limit that was lowered from 2 to 1. The script then reads the second permit, whose key it does not
-// declare, and counts it as taken if that fails.
+// permit acquires and releases a permit of a limit that was lowered from 2 to 1. The script then reads the second
+// permit, whose key it does not declare, and counts it as taken if that fails.
 func (t *trial) permit(ctx context.Context) error {
 	lease, err := t.locks.Acquire(ctx, t.name, locking.WithPlaces(1), locking.WithHighestPlace(2), locking.WithWait(0))
 	if errors.Is(err, locking.ErrNotAcquired) {
@@ -159,7 +159,8 @@ func (t *trial) deleteLocks(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// event uses a namespace below that of the workers, so that their subscribers and lists of workflows do not show it.
+// event publishes an event and receives it. It uses a key prefix of its own inside the workers' prefix, so that
+// their subscribers and lists of workflows do not show it.
 func (t *trial) event(ctx context.Context) (err error) {
 	space, err := keys.NewSpace(t.space.Namespace()+":doctor", t.channelPrefix)
 	if err != nil {

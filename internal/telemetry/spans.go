@@ -38,8 +38,8 @@ const AttrEvents = attribute.Key("messaging.batch.message_count")
 // SpanProviderWait is a wait of one request in the Transport.
 const SpanProviderWait = "provider.wait"
 
-// Attributes of that span.
+// Attributes of SpanProviderWait.
 const (
 	AttrProviderAccount = attribute.Key("provider.account") // its name, which has no secret
-	AttrProviderCause   = attribute.Key("provider.cause")   // of a wait that lasts over a second
+	AttrProviderCause   = attribute.Key("provider.cause")   // set only if the wait lasts over a second
 )

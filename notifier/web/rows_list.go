@@ -29,7 +29,7 @@ const (
 // query is what a page asks for.
 type query struct {
 	selected string          // a workflow id, or ""
-	words    []string        // of the search, in lower case
+	words    []string        // the words of the search, in lower case
 	status   notifier.Status // "" for all
 	limit    int
 	unfold   string // the workflowRow.Fold whose workflows get a row each, or ""

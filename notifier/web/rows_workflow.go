@@ -85,7 +85,7 @@ type spanRow struct {
 	Status  notifier.Status `json:"status"`
 	For     string          `json:"for,omitempty"` // what it waits for
 	Try     int32           `json:"try"`
-	Outcome notifier.Status `json:"outcome,omitempty"` // of the attempt, in a RUNNING span
+	Outcome notifier.Status `json:"outcome,omitempty"` // how the attempt ended; set only in a RUNNING span
 	From    time.Time       `json:"from"`
 	To      time.Time       `json:"to,omitzero"` // zero: it continues
 }

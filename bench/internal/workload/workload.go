@@ -42,7 +42,7 @@ var (
 const (
 	defaultPriority = 3
 	maxBatch        = 80
-	maxHolds        = 10 // of one batch: each is a workflow's three activities
+	maxHolds        = 10 // in one batch, because each hold takes a workflow and three activities
 )
 
 // Generate returns a workload with two batches, a stream of single activities, and in half of the cases an urgent stream.

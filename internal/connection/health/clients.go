@@ -30,7 +30,7 @@ type clients struct {
 	traffic   *connector // connects the monitored client
 
 	own         redis.UniversalClient // only for probes; nil until the next probe creates it
-	ownWasSpare bool                  // so handshakes are known to be slow
+	ownWasSpare bool                  // own came from the spare, so handshakes are known to be slow
 	spare       *connector            // nil unless probes time out
 	spareResult *result               // the spare's last result when the current probe started; may be nil
 }

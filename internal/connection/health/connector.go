@@ -20,7 +20,7 @@ type connector struct {
 	client redis.UniversalClient
 	key    *writtenKey
 	isBusy atomic.Bool
-	last   atomic.Pointer[result] // of the last try that has finished; nil before that
+	last   atomic.Pointer[result] // the result of the last finished try; nil before that
 
 	ctx    context.Context
 	cancel context.CancelFunc // ends the retries of a try in flight

@@ -30,8 +30,8 @@ func (k *writtenKey) write(ctx context.Context, client redis.UniversalClient) er
 	return ifOutage(err)
 }
 
-// writeTo is write for one master of a Cluster. That takes a key of its own slots: for others it replies with MOVED before it
-// checks its memory, disk or replicas.
+// writeTo sends a test write to one master of a Cluster. The key has to be in that master's slots: for any other key,
+// the master replies with MOVED before it checks its memory, disk or replicas.
 func (k *writtenKey) writeTo(ctx context.Context, cluster *redis.ClusterClient, master *redis.Client) error {
 	err := master.Set(ctx, k.nameOn(ctx, cluster, master), "", probeTTL).Err()
 	if rediserr.ReasonOf(err) == rediserr.ReasonDenied { // an ACL rule may allow only the usual key, and is checked before the slot
@@ -40,7 +40,8 @@ func (k *writtenKey) writeTo(ctx context.Context, cluster *redis.ClusterClient, 
 	return ifOutage(err)
 }
 
-// maxNames is enough to find a key for nearly every master that has a single one of the 16,384 slots.
+// maxNames is how many key names nameOn tries. That is nearly always enough even for a master with only one of the
+// 16,384 slots.
 const maxNames = 100_000
 
 // nameOn returns a key that belongs to a master, or else the usual one.

@@ -28,7 +28,7 @@ func ClassifyUnknownReplies(client redis.UniversalClient, monitor *Monitor, o Op
 type unknownReplies struct {
 	client     redis.UniversalClient
 	key        writtenKey
-	onlyPrefix string                  // of the keys whose errors it examines; the others are the application's
+	onlyPrefix string                  // only errors for keys with this prefix are examined; other keys are the application's
 	monitor    atomic.Pointer[Monitor] // nil after stop
 }
 
@@ -100,7 +100,8 @@ func (h *unknownReplies) isOutage(ctx context.Context) bool {
 	return err != nil // also if the caller had no time left for the probe: its retry will tell
 }
 
-// probe uses the caller's client and goroutine, because the next probe of the Monitor may be 0.1 s away.
+// probe sends a test write immediately. It uses the caller's client and goroutine, because the next probe of the
+// Monitor may be 0.1 s away.
 func (h *unknownReplies) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, probeKey{}, true), probeTimeout)
 	defer cancel()

@@ -64,7 +64,7 @@ type watchedConn struct {
 	dialedAt          int64
 	sentAt, repliedAt atomic.Int64
 
-	hasFailed atomic.Bool // the last read or write
+	hasFailed atomic.Bool // the last read or write has failed
 }
 
 // Write implements net.Conn.

@@ -30,7 +30,8 @@ type loginConn struct {
 	net.Conn
 	hasSentAuth atomic.Bool
 	isAccepted  atomic.Bool // Redis has responded with something other than an error
-	// failure has closed the connection. go-redis uses it once more, and reports only the last error.
+	// failure is the error because of which the connection was closed. It is kept because go-redis uses the connection
+	// once more, and reports only the last error.
 	failure atomic.Pointer[error]
 }
 

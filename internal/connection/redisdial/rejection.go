@@ -45,7 +45,7 @@ type rejectableConn struct {
 	hasSentMulti     atomic.Bool
 	hasServed        atomic.Bool // a reply was not an error
 	hasUnreadReplies atomic.Bool
-	// ended is the error of all further reads and writes. go-redis ignores that of a read with which it only peeks.
+	// ended is the error of all further reads and writes. go-redis ignores the error of a read with which it only peeks.
 	ended atomic.Pointer[error]
 }
 

@@ -18,7 +18,7 @@ func CorrectSlotsUsed(handler client.MetricsHandler) client.MetricsHandler {
 	return clientMetrics{handler}
 }
 
-// clientMetrics is a handler from which the SDK may still derive that of an activity worker.
+// clientMetrics is a handler from which the SDK may still derive the handler of an activity worker.
 type clientMetrics struct{ client.MetricsHandler }
 
 func (m clientMetrics) WithTags(tags map[string]string) client.MetricsHandler {

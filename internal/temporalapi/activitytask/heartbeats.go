@@ -57,8 +57,8 @@ func (h *heartbeats) send(ctx context.Context) (state *workflowservice.RecordAct
 // interceptedKey marks the context of a heartbeat that has passed intercept. A connection may have it twice.
 type interceptedKey struct{}
 
-// intercept is called by Connection for each heartbeat of the attempt. It adds the details to ours, and notes
-// those of the others.
+// intercept adds the last details to a heartbeat of the plugin, and remembers the details of any other heartbeat.
+// Connection calls it for each heartbeat of the attempt.
 func (h *heartbeats) intercept(
 	ctx context.Context, request *workflowservice.RecordActivityTaskHeartbeatRequest, send func(context.Context) error,
 ) error {

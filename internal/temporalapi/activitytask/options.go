@@ -4,13 +4,13 @@ import (
 	"time"
 )
 
-// options are those of an activity that this package changes.
+// options are the activity options that this package changes.
 type options struct {
 	startToClose    time.Duration
 	scheduleToClose time.Duration // 0: none
 	attempts        int32         // 0: unlimited, or not known
 
-	newMaxInterval time.Duration // of the retry policy, only in an update; 0: unchanged
+	newMaxInterval time.Duration // the retry policy's new MaximumInterval, only in an update; 0 means unchanged
 }
 
 // unit is the step in which workers lengthen start-to-close. The next attempt has to distinguish their time from an

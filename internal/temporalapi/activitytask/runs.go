@@ -20,7 +20,7 @@ type Runs struct {
 	watched map[history.Run]*watchedRun
 }
 
-// watchedRun is guarded by Runs.mu.
+// watchedRun is a run whose state Runs polls. Runs.mu guards it.
 type watchedRun struct {
 	isClosed bool
 	watches  map[*watch]bool

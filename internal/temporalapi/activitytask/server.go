@@ -31,15 +31,15 @@ type server struct {
 	namespace  string
 	execution  *commonpb.WorkflowExecution
 	activityID string
-	identity   string           // of the worker; may be empty
-	conn       *grpc.ClientConn // that of service; nil if unknown
+	identity   string           // the worker's identity; may be empty
+	conn       *grpc.ClientConn // the connection of service; nil if unknown
 
 	options atomic.Pointer[activitypb.ActivityOptions] // as the server last reported them; nil before that
 }
 
 func (s *server) policy() *commonpb.RetryPolicy { return s.options.Load().GetRetryPolicy() }
 
-// scheduleToStart returns that timeout of the activity, or 0 if it has none.
+// scheduleToStart returns the schedule-to-start timeout of the activity, or 0 if it has none.
 func (s *server) scheduleToStart() time.Duration {
 	return s.options.Load().GetScheduleToStartTimeout().AsDuration()
 }
@@ -186,7 +186,7 @@ func (s *server) describe(ctx context.Context) (*workflowpb.PendingActivityInfo,
 	return nil, errNotPending
 }
 
-// describeStandalone is describe for an activity without a workflow.
+// describeStandalone returns what the server knows of an activity without a workflow.
 func (s *server) describeStandalone(ctx context.Context, runID string) (*activitypb.ActivityExecutionInfo, error) {
 	response, err := s.service.DescribeActivityExecution(ctx, &workflowservice.DescribeActivityExecutionRequest{
 		Namespace: s.namespace, ActivityId: s.activityID, RunId: runID,
@@ -234,7 +234,7 @@ func (s *server) unpause(ctx context.Context, jitter time.Duration) error {
 	})
 }
 
-// orSuccessor is retry for a request whose replacement Temporal's API has announced. If the server no longer
+// orSuccessor sends and retries a request whose replacement Temporal's API has announced. If the server no longer
 // implements it, orSuccessor sends the new one.
 func orSuccessor(ctx context.Context, request, successor func() error) error {
 	err := retry(ctx, request)

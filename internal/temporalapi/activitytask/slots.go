@@ -23,14 +23,14 @@ type Slots struct {
 	supplier   worker.SlotSupplier
 	maxWaiting int
 	poolSize   atomic.Int64 // a copy of size, which the supplier may read under a mutex of its own
-	requeues   atomic.Int64 // of this worker's attempts, in progress or waiting to start
+	requeues   atomic.Int64 // this worker's requeues that are in progress or waiting to start
 
 	mu      sync.Mutex
-	info    worker.SlotReservationInfo // of the SDK's last reservation; nil before the first
+	info    worker.SlotReservationInfo // from the SDK's last reservation; nil before the first
 	unused  []*worker.SlotPermit       // the pool: the supplier's slots that are not marked as used,
 	used    []*worker.SlotPermit       // and those that are
 	issued  int                        // slots that the SDK has from Slots, for polls and for all attempts
-	waiting int                        // attempts
+	waiting int                        // attempts that wait without a slot
 	running int                        // attempts that may run their code
 
 	queue       []chan struct{} // attempts in Take, first come first served; each is closed when it may run
@@ -306,8 +306,8 @@ func pop(slots *[]*worker.SlotPermit) *worker.SlotPermit {
 	return oldest
 }
 
-// Slot is one attempt's part in the Slots of its worker. The zero value is that of an attempt that keeps the
-// SDK's slot whatever it does. It is not safe for concurrent use.
+// Slot is one attempt's part in the Slots of its worker. With the zero value, the attempt keeps the SDK's slot
+// whatever it does. It is not safe for concurrent use.
 type Slot struct {
 	slots *Slots
 	state slotState

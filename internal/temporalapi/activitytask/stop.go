@@ -27,8 +27,9 @@ func (w *Worker) GraceLeft() time.Duration {
 	return w.stopGrace() - w.sinceStop()
 }
 
-// GraceFromNow is GraceLeft for a wait that gets a grace of its own, even if it starts late in the stop. A shortened
-// grace ends just before the stop timeout at the latest. With a timeout of 6 s it is 2 s at first, and 1 s after 4 s.
+// GraceFromNow returns how long a wait may continue from now on while the worker stops. Unlike with GraceLeft, a wait
+// that starts late in the stop still gets a grace period. A period below maxStopGrace ends just before the stop
+// timeout at the latest: with a timeout of 6 s it is 2 s at first, and 1 s after 4 s.
 //
 // The full grace is never cut: the SDK stops activities after local activities, so they may have much more time left.
 func (w *Worker) GraceFromNow() time.Duration {

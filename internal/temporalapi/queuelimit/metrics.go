@@ -16,7 +16,7 @@ type metrics struct {
 	spent, refunded prometheus.Counter
 	paused          map[limits.Reason]prometheus.Counter
 
-	reason limits.Reason // of the last observation
+	reason limits.Reason // the limit's Reason at the last observation
 	since  time.Time
 }
 

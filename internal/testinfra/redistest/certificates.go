@@ -25,7 +25,8 @@ type Certificates struct {
 	client *tls.Config // trusts the server and has the certificate
 }
 
-// Renew replaces the files by those of another authority. Clients of this package keep the old certificate.
+// Renew replaces the files by the files of another authority. Clients of this package keep the old
+// certificate.
 func (c *Certificates) Renew() error {
 	_, err := newCertificates(filepath.Dir(c.CAFile))
 	return err

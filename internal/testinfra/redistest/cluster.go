@@ -39,7 +39,7 @@ func StartCluster(tb testing.TB, opts ...Option) *Cluster {
 	return c
 }
 
-// RunCluster is StartCluster for programs. The servers keep their files below dir. They run until Close, or until
+// RunCluster runs a cluster outside a test. The servers keep their files below dir. They run until Close, or until
 // this process exits.
 func RunCluster(ctx context.Context, dir string, opts ...Option) (*Cluster, error) {
 	shared, err := configure(dir, opts)

@@ -19,7 +19,7 @@ type settings struct {
 	unixSocket       bool
 	tls              tlsMode
 	certificates     *Certificates // nil without TLS
-	lines            []string      // of the configuration
+	lines            []string      // further lines of the configuration file
 	arguments        []string      // after the configuration file
 }
 
@@ -36,8 +36,8 @@ func WithPassword(password string) Option {
 	return func(s *settings) { s.password = password }
 }
 
-// WithSentinelPassword sets the password of the sentinels. WithPassword sets that of the other
-// servers. Defaults to none.
+// WithSentinelPassword sets the password of the sentinels. WithPassword sets the password of the
+// other servers. Defaults to none.
 func WithSentinelPassword(password string) Option {
 	return func(s *settings) { s.sentinelPassword = password }
 }
@@ -92,7 +92,7 @@ func configure(dir string, opts []Option) (s settings, err error) {
 	return s, nil
 }
 
-// with returns the settings with further lines of configuration, before those of the caller.
+// with returns the settings with further lines of configuration, before the caller's lines.
 func (s settings) with(lines ...string) settings {
 	s.lines = append(lines, s.lines...)
 	return s

@@ -77,8 +77,8 @@ func closeAll(servers []*Server) {
 	all.Wait()
 }
 
-// Run is Start for programs. The server keeps its files in dir, which must exist. ctx limits only the start. The
-// server runs until Close, or until this process exits.
+// Run runs a server outside a test. The server keeps its files in dir, which must exist. ctx limits only the start.
+// The server runs until Close, or until this process exits.
 func Run(ctx context.Context, dir string, opts ...Option) (*Server, error) {
 	configured, err := configure(dir, opts)
 	if err != nil {
@@ -139,7 +139,7 @@ func (s *Server) Kill() {
 	s.kill()
 }
 
-// kill is called with the mutex held.
+// kill kills the server. The caller holds the mutex.
 func (s *Server) kill() {
 	if s.process != nil {
 		s.process.Kill()

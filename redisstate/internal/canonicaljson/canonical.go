@@ -31,7 +31,8 @@ func Of(text []byte) ([]byte, error) {
 	return rewrite(compact.Bytes())
 }
 
-// OfMarshaled is Of for a text from Marshal. It skips the check that this is JSON without white space.
+// OfMarshaled returns the canonical form of a text from Marshal. Unlike Of, it skips the check that this is JSON
+// without white space.
 func OfMarshaled(text []byte) ([]byte, error) {
 	if !utf8.Valid(text) { // a MarshalJSON method may return any bytes in a string
 		return nil, errNotUTF8
@@ -43,8 +44,8 @@ const (
 	// maxDepth is the deepest nesting that encoding/json decodes. It encodes more.
 	maxDepth = 10_000
 	tooDeep  = "is nested more than 10,000 levels deep; flatten it"
-	// maxSortedInPlace is the size in bytes of the largest object whose members are moved immediately. Those of larger objects
-	// are moved once, at the end. Otherwise 4 MB inside 9,000 objects would be copied 9,000 times.
+	// maxSortedInPlace is the size in bytes of the largest object whose members are sorted immediately. The members of
+	// larger objects are moved once, at the end. Otherwise 4 MB inside 9,000 objects would be copied 9,000 times.
 	maxSortedInPlace = 2 << 10
 )
 
@@ -103,7 +104,7 @@ func (w *writer) value() error {
 	return nil
 }
 
-// nested moves an object or an array.
+// nested moves an object or an array from in to out. It fails beyond maxDepth.
 func (w *writer) nested() error {
 	if w.depth == maxDepth {
 		return errTooDeep

@@ -4,5 +4,5 @@ package canonicaljson
 
 import "reflect"
 
-// See methods_v2.go.
+// Without json/v2, encoding/json calls no further methods; see methods_v2.go.
 var newerMarshalers, newerUnmarshalers []reflect.Type

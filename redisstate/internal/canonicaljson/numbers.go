@@ -23,8 +23,8 @@ func unmarshalLongNumbers(data []byte, v any) error {
 // exactDigits is the number of decimal digits that every float64 can hold.
 const exactDigits = 15
 
-// hasLongNumber reports whether data may contain a number with more digits than that. It
-// does not distinguish numbers from digits in strings.
+// hasLongNumber reports whether data may contain a number with more than exactDigits digits. It does not
+// distinguish numbers from digits in strings.
 func hasLongNumber(data []byte) bool {
 	digits := 0
 	for _, c := range data {

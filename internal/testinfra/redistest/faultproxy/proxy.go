@@ -250,7 +250,7 @@ type action int
 const (
 	deliver action = iota
 	discard
-	reset // the connection
+	reset // reset the connection
 	cut   // deliver the beginning, and close the connection
 )
 
@@ -258,7 +258,7 @@ const (
 type decision struct {
 	action    action
 	delay     time.Duration // before the action
-	keptBytes int           // by cut
+	keptBytes int           // how many bytes the action cut delivers
 }
 
 // decide returns what to do with a piece of data.
