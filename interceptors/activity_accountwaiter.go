@@ -38,7 +38,7 @@ type accountWaiter struct {
 func withAccounts(code context.Context, w *waiter) (_ context.Context, returned func(error) error) {
 	var registry *accounts.Registry
 	if w.wrongNamespace == nil && !isOfTestEnvironment(w.info.WorkflowExecution.RunID) {
-		registry = w.worker.optional.Accounts()
+		registry = w.worker.plugin.Accounts()
 	}
 	if registry == nil {
 		return accounts.Unlimited(code), func(err error) error { return err }

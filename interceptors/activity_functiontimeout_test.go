@@ -77,7 +77,7 @@ func TestPrepare_fails_the_attempt_if_a_function_of_the_user_hangs(t *testing.T)
 			synctest.Test(t, func(t *testing.T) {
 				var log telemetrytest.Log
 				w := waiterWithHangingFunctions(t, startToClose, slog.New(slog.NewTextHandler(&log, nil)))
-				w.policy, w.env.Ref = test.policy, test.ref
+				w.policy, w.header.Ref = test.policy, test.ref
 				began := time.Now()
 				err := w.prepare(t.Context())
 				if took := time.Since(began) - test.inRedis; took != want || !strings.Contains(log.String(), function) {

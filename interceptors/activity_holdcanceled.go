@@ -40,7 +40,7 @@ func (w *waiter) withCancelRequests(ctx context.Context) (_ context.Context, end
 // awaitCanceled implements hold.AwaitActivity. A workflow does not know the ids of its activities, so this waits for
 // all canceled activities that have started since the time in the header's CanceledSince.
 func (w *waiter) awaitCanceled(ctx context.Context) (any, error) {
-	if w.watcher == nil || w.env.CanceledSince.IsZero() {
+	if w.watcher == nil || w.header.CanceledSince.IsZero() {
 		return nil, w.policyError(errNoClaim)
 	}
 	w.slot.Yield()
@@ -55,7 +55,7 @@ func (w *waiter) awaitCanceled(ctx context.Context) (any, error) {
 		}
 	}()
 
-	isAwaited := func(a activitytask.Canceled) bool { return mayBeInside(a) && a.StartedSince(w.env.CanceledSince) }
+	isAwaited := func(a activitytask.Canceled) bool { return mayBeInside(a) && a.StartedSince(w.header.CanceledSince) }
 	haveClosed := func(open []activitytask.Canceled) bool { return !slices.ContainsFunc(open, isAwaited) }
 	return nil, w.worker.queries.AwaitCanceled(ctx, w.watcher, haveClosed)
 }
@@ -123,7 +123,7 @@ func (w *waiter) waitInLastAttempt(ctx context.Context) (isOver bool) {
 // policyAllowsRetry reports whether the retry policy allows a further attempt if this one ends in the wait.
 func (w *waiter) policyAllowsRetry() bool {
 	if w.info.RetryPolicy == nil {
-		return !w.env.Holds.HasOneAttempt
+		return !w.header.Holds.HasOneAttempt
 	}
 	return retriesTimeout(*w.info.RetryPolicy, w.info.Attempt)
 }
@@ -157,7 +157,7 @@ func (w *waiter) awaitClosed(ctx context.Context, limit time.Duration) bool {
 
 // timeLeftForCanceled returns how long the attempt still waits at most.
 func (w *waiter) timeLeftForCanceled() (left time.Duration) {
-	for _, c := range w.env.Holds.Canceled {
+	for _, c := range w.header.Holds.Canceled {
 		left = max(left, w.timeLeftFor(c))
 	}
 	return left
@@ -165,7 +165,7 @@ func (w *waiter) timeLeftForCanceled() (left time.Duration) {
 
 // comesAfter reports whether the attempt still has to wait for an activity.
 func (w *waiter) comesAfter(a activitytask.Canceled) bool {
-	return mayBeInside(a) && slices.ContainsFunc(w.env.Holds.Canceled, func(c cancellation) bool {
+	return mayBeInside(a) && slices.ContainsFunc(w.header.Holds.Canceled, func(c cancellation) bool {
 		return c.hasType(a.Type) && a.StartedSince(c.Since) && w.timeLeftFor(c) > 0
 	})
 }

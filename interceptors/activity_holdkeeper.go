@@ -22,9 +22,9 @@ import (
 // acquire and release a hold have no code of their own. Their work happens in the steps before an activity's code, so
 // they wait like any other activity:
 //
-//	the activity that acquires   find, waits for a lease like WithLock, keep
+//	the activity that acquires   findExistingHold, waits for a lease like WithLock, turnLeaseIntoHold
 //	an activity inside           check, and the same at each renewal interval while its code runs
-//	the activity that releases   end
+//	the activity that releases   releaseHold
 //
 // It belongs to the goroutine of ExecuteActivity.
 type holdKeeper struct {
@@ -39,13 +39,17 @@ var (
 )
 
 // isOwnStep reports whether the activity acquires or releases a hold.
-func (k *holdKeeper) isOwnStep() bool { return k.acquires() || k.releases() }
+func (k *holdKeeper) isOwnStep() bool { return k.isAcquireActivity() || k.isReleaseActivity() }
 
-func (k *holdKeeper) acquires() bool { return k.info.ActivityType.Name == hold.AcquireActivity }
+func (k *holdKeeper) isAcquireActivity() bool {
+	return k.info.ActivityType.Name == hold.AcquireActivity
+}
 
-func (k *holdKeeper) releases() bool { return k.info.ActivityType.Name == hold.ReleaseActivity }
+func (k *holdKeeper) isReleaseActivity() bool {
+	return k.info.ActivityType.Name == hold.ReleaseActivity
+}
 
-func (k *holdKeeper) isInside() bool { return k.env.Holds != nil }
+func (k *holdKeeper) isInside() bool { return k.header.Holds != nil }
 
 // store returns the store of holds, or nil if the host's lock manager does not support holds. validate rejects such an
 // attempt.
@@ -64,15 +68,15 @@ func (k *holdKeeper) validate(locks []string, limits []limit) error {
 		return nil
 	case k.store() == nil:
 		return k.policyError(errNoHolds)
-	case k.isOwnStep() && k.env.Hold == nil:
+	case k.isOwnStep() && k.header.Hold == nil:
 		return k.policyError(errNoClaim)
-	case k.acquires() && k.queueLimit.name != "":
+	case k.isAcquireActivity() && k.queueLimit.name != "":
 		return k.policyError(fmt.Errorf("%s cannot wait on the task queue %q, which has a queue limit; run the workflow on another task queue",
-			k.env.Hold.call(), k.queueLimit.name))
+			k.header.Hold.call(), k.queueLimit.name))
 	case k.isOwnStep():
 		return nil
 	}
-	for _, ref := range k.env.Holds.Inside {
+	for _, ref := range k.header.Holds.Inside {
 		if ref.isAmong(locks, limits) { // by the key function of its policy
 			return k.policyError(ref.heldAlready())
 		}
@@ -90,11 +94,11 @@ func (k *holdKeeper) claimOf(ref holdRef) hold.Claim {
 
 // findExistingHold looks for a hold that an earlier attempt has acquired, but could not report to Temporal. Otherwise
 // the activity that acquires would wait for its own hold.
-func (k *holdKeeper) find(ctx context.Context) (isFound bool, err error) {
-	if !k.acquires() {
+func (k *holdKeeper) findExistingHold(ctx context.Context) (isFound bool, err error) {
+	if !k.isAcquireActivity() {
 		return false, nil
 	}
-	k.grant, err = k.store().Find(ctx, k.claimOf(*k.env.Hold))
+	k.grant, err = k.store().Find(ctx, k.claimOf(*k.header.Hold))
 	switch {
 	case errors.Is(err, hold.ErrNotHeld):
 		return false, nil
@@ -105,8 +109,8 @@ func (k *holdKeeper) find(ctx context.Context) (isFound bool, err error) {
 }
 
 // turnLeaseIntoHold hands the attempt's lease over to the workflow, if this is the activity that acquires a hold.
-func (k *holdKeeper) keep(ctx context.Context, locks *locker) (err error) {
-	if !k.acquires() {
+func (k *holdKeeper) turnLeaseIntoHold(ctx context.Context, locks *locker) (err error) {
+	if !k.isAcquireActivity() {
 		return nil
 	}
 	leases := locks.leases()
@@ -114,7 +118,7 @@ func (k *holdKeeper) keep(ctx context.Context, locks *locker) (err error) {
 		return k.policyError(errors.New("it takes no lock but that of its call; remove its entry from Options.Policies"))
 	}
 	locks.held = nil
-	k.grant, err = k.keepAs(ctx, *k.env.Hold, leases[0])
+	k.grant, err = k.keepAs(ctx, *k.header.Hold, leases[0])
 	if errors.Is(err, hold.ErrNotHeld) {
 		return errRetryTurn
 	}
@@ -135,7 +139,7 @@ func (k *holdKeeper) check(ctx context.Context) error {
 	if !k.isInside() {
 		return nil
 	}
-	for _, ref := range k.env.Holds.Inside {
+	for _, ref := range k.header.Holds.Inside {
 		lease, err := k.store().Check(ctx, k.claimOf(ref), ref.Grant)
 		switch {
 		case errors.Is(err, hold.ErrNotHeld) && ref.isLock():
@@ -176,8 +180,8 @@ func (k *holdKeeper) stopChecks(ctx context.Context) {
 }
 
 // releaseHold releases the hold, and fails if its lock was gone.
-func (k *holdKeeper) end(ctx context.Context) error {
-	ref := *k.env.Hold
+func (k *holdKeeper) releaseHold(ctx context.Context) error {
+	ref := *k.header.Hold
 	err := k.store().Release(ctx, k.claimOf(ref), ref.Grant)
 	switch {
 	case errors.Is(err, hold.ErrNotHeld) && ref.isLock():
@@ -194,14 +198,14 @@ func (k *holdKeeper) end(ctx context.Context) error {
 // must not leave a hold behind. Without a grant, the same fault has probably failed the activity that acquires, and the
 // workflow has to get that error.
 func (k *holdKeeper) mustRetry(f *fault) bool {
-	return k.releases() && k.env.Hold != nil && k.env.Hold.Grant.Token != "" && f.errType != LeaseLost
+	return k.isReleaseActivity() && k.header.Hold != nil && k.header.Hold.Grant.Token != "" && f.errType != LeaseLost
 }
 
 // result runs in place of the code of the activities that acquire and release a hold. For the former, it returns the
 // granted hold.
 func (k *holdKeeper) result(context.Context) (result any, _ error) {
-	if k.acquires() {
-		granted := *k.env.Hold
+	if k.isAcquireActivity() {
+		granted := *k.header.Hold
 		granted.Grant = k.grant
 		result = granted
 	}

@@ -32,7 +32,7 @@ func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) error {
 // lostToReset returns the holds around the activity if its run was reset. The activity that acquires a nested hold has
 // them too: to take an outer permit after an inner hold would reverse the user's order, and could deadlock.
 func (k *holdKeeper) lostToReset() []holdRef {
-	around := cmp.Or(k.env.Holds, k.env.Around)
+	around := cmp.Or(k.header.Holds, k.header.Around)
 	if around == nil || !k.isFromServer() {
 		return nil
 	}

@@ -41,7 +41,7 @@ func newLocker(c *call) *locker {
 	run := c.info.WorkflowExecution
 	l := &locker{
 		manager:            c.res.Locks,
-		view:               c.worker.optional.Limits(),
+		view:               c.worker.plugin.Limits(),
 		lines:              c.lines(),
 		owner:              locking.Owner{Task: c.task()},
 		isOverdue:          c.clock.Requeued() >= overdueAfter,
@@ -49,7 +49,7 @@ func newLocker(c *call) *locker {
 		rank: waitlist.Waiter{
 			Priority:  c.priority(),
 			Scheduled: c.info.ScheduledTime,
-			Call:      c.env.Call,
+			Call:      c.header.Call,
 			Run:       cmp.Or(run.RunID, c.info.ActivityRunID),
 			ID:        c.info.ActivityID,
 		},
@@ -57,7 +57,7 @@ func newLocker(c *call) *locker {
 	if run.ID != "" {
 		l.owner.WorkflowID = c.worker.options.WorkflowID(run.ID)
 	}
-	if c.env.Hold != nil { // the workflow is the holder, not this activity
+	if c.header.Hold != nil { // the workflow is the holder, not this activity
 		l.owner.Task = ""
 	}
 	return l

@@ -33,7 +33,7 @@ func (r *reporter) withProgress(ctx context.Context) context.Context {
 	if id := r.info.WorkflowExecution.ID; id != "" { // standalone activities have no workflow
 		workflowID = r.worker.options.WorkflowID(id)
 	}
-	return notifier.WithCall(ctx, notifier.Call{WorkflowID: workflowID, TaskID: r.task(), Call: r.env.Call, Attempt: r.info.Attempt})
+	return notifier.WithCall(ctx, notifier.Call{WorkflowID: workflowID, TaskID: r.task(), Call: r.header.Call, Attempt: r.info.Attempt})
 }
 
 func (r *reporter) flushProgress() {
@@ -63,7 +63,7 @@ func (r *reporter) publishEvent(ctx context.Context, ev notifier.Event) {
 	ev.WorkflowID = run.ID
 	ev.RunID = run.RunID
 	ev.TaskID = r.task()
-	ev.Call = r.env.Call
+	ev.Call = r.header.Call
 	ev.ActivityID = r.info.ActivityID
 	ev.ActivityType = r.info.ActivityType.Name
 	ev.TaskQueue = r.queueLimit.name

@@ -90,7 +90,7 @@ func secondAttempt(t *testing.T, server *retryServer, changes ...attemptChange) 
 type attemptChange = func(*attempt)
 
 func (m monitors) attach(a *attempt) {
-	a.worker.optional, a.res.Health, a.res.LockHealth = wiring.Resolve(m), m, m
+	a.worker.plugin, a.res.Health, a.res.LockHealth = wiring.Resolve(m), m, m
 }
 
 func redisIsHealthy(a *attempt) { monitors{noticeAt: time.Now().Add(time.Hour)}.attach(a) }
@@ -209,7 +209,7 @@ func TestRetry_is_not_requeued_early_into_a_schedule_to_start_timeout(t *testing
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := secondAttempt(t, &retryServer{scheduleToStart: test.atServer})
-			a.env.Original, a.followsOutage = test.inHeader, test.followsOutage
+			a.header.Original, a.followsOutage = test.inHeader, test.followsOutage
 			if got := a.waiter.requeuer.mayRequeueEarly(); got != test.want {
 				t.Errorf("%s: got %t; want %t", name, got, test.want)
 			}

@@ -111,7 +111,7 @@ func TestFailedByOutage_waits_for_the_probes_after_a_denial(t *testing.T) {
 	for _, deniesUser := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			a, m := attemptOf(t, Options{}), &slowMonitors{deniesUser: deniesUser}
-			a.worker.optional, a.res.Health = wiring.Resolve(m), m
+			a.worker.plugin, a.res.Health = wiring.Resolve(m), m
 			if got := (storeWaiter{waiter: a.waiter}).failedByOutage(t.Context(), redisstate.ErrDenied); got != deniesUser {
 				t.Errorf("got an outage: %t; want %t", got, deniesUser)
 			}

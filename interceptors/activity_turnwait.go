@@ -101,7 +101,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	}
 	t.holds.sweep(ctx, why)
 	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
-	heldInVirtualTime := t.env.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
+	heldInVirtualTime := t.header.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
 	// The first of the line may wait for a permit of the task queue. The attempt's earlier locks are then idle too.
 	keepsLocksIdle := why.id.Kind == limits.Queue && len(t.locks.held) > 0 && time.Since(t.started) >= idleHold
 	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsLocksIdle)

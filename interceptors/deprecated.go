@@ -21,6 +21,6 @@ func Holding(*commonpb.Payloads, int32) (since time.Time, holds bool) { return t
 //
 // Deprecated: The plugin no longer uses it.
 func AsksForTime(header *commonpb.Header) bool {
-	e, ok := envelopeIn(header)
-	return ok && e.Attempts != nil
+	h, ok := callHeaderIn(header)
+	return ok && h.Attempts != nil
 }

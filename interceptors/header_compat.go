@@ -63,11 +63,11 @@ func retryPolicyOf(given workflow.ActivityOptions) temporal.RetryPolicy {
 }
 
 // widened returns the configured options if a version before 0.4 has scheduled the activity, else nil.
-func (e *envelope) widened() *original {
-	if e.Attempts != nil {
+func (h *callHeader) widened() *original {
+	if h.Attempts != nil {
 		return nil
 	}
-	return e.Original
+	return h.Original
 }
 
 // restoreInfo puts the configured options into the info of an activity that was scheduled with longer timeouts.
@@ -101,39 +101,39 @@ const reservedAwaitKey = "this step of RunLocked and RunLimited needs temporal-r
 
 // forOlderWorkers returns the header as it is sent: with a reserved LockKey if older workers have to reject the
 // activity.
-func (e envelope) forOlderWorkers() envelope {
-	if !e.CanceledSince.IsZero() {
-		e.Policy.Lock, e.Policy.LockKey = On, reservedAwaitKey
+func (h callHeader) forOlderWorkers() callHeader {
+	if !h.CanceledSince.IsZero() {
+		h.Policy.Lock, h.Policy.LockKey = On, reservedAwaitKey
 	}
-	if e.Hold != nil { // an older worker may have a dynamic activity. The call has no policy to save.
-		e.Policy.Lock, e.Policy.LockKey = On, reservedHoldKey
+	if h.Hold != nil { // an older worker may have a dynamic activity. The call has no policy to save.
+		h.Policy.Lock, h.Policy.LockKey = On, reservedHoldKey
 	}
-	if e.Holds != nil {
-		holds := *e.Holds
-		holds.Lock, holds.LockKey = e.Policy.Lock, e.Policy.LockKey
-		e.Holds = &holds
-		e.Policy.Lock, e.Policy.LockKey = On, reservedHoldKey
+	if h.Holds != nil {
+		holds := *h.Holds
+		holds.Lock, holds.LockKey = h.Policy.Lock, h.Policy.LockKey
+		h.Holds = &holds
+		h.Policy.Lock, h.Policy.LockKey = On, reservedHoldKey
 	}
-	if e.Named == nil {
-		return e
+	if h.Named == nil {
+		return h
 	}
-	named := *e.Named
-	named.Lock, named.LockKey = e.Policy.Lock, e.Policy.LockKey
-	e.Named = &named
-	e.Policy.Lock, e.Policy.LockKey = On, reservedLockKey
-	return e
+	named := *h.Named
+	named.Lock, named.LockKey = h.Policy.Lock, h.Policy.LockKey
+	h.Named = &named
+	h.Policy.Lock, h.Policy.LockKey = On, reservedLockKey
+	return h
 }
 
 // asWritten undoes forOlderWorkers.
-func (e envelope) asWritten() envelope {
-	if e.Named != nil {
-		e.Policy.Lock, e.Policy.LockKey = e.Named.Lock, e.Named.LockKey
+func (h callHeader) asWritten() callHeader {
+	if h.Named != nil {
+		h.Policy.Lock, h.Policy.LockKey = h.Named.Lock, h.Named.LockKey
 	}
-	if e.Holds != nil {
-		e.Policy.Lock, e.Policy.LockKey = e.Holds.Lock, e.Holds.LockKey
+	if h.Holds != nil {
+		h.Policy.Lock, h.Policy.LockKey = h.Holds.Lock, h.Holds.LockKey
 	}
-	if e.Hold != nil || !e.CanceledSince.IsZero() {
-		e.Policy.Lock, e.Policy.LockKey = Default, ""
+	if h.Hold != nil || !h.CanceledSince.IsZero() {
+		h.Policy.Lock, h.Policy.LockKey = Default, ""
 	}
-	return e
+	return h
 }

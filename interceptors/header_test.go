@@ -28,7 +28,7 @@ func TestHeader_has_a_field_for_the_maximum_interval_only_if_nothing_else_shows_
 		"an initial interval": {retry: temporal.RetryPolicy{InitialInterval: 3 * time.Second}, want: 5 * time.Minute, wantField: 5 * time.Minute},
 		"a wait for Redis":    {retry: temporal.RetryPolicy{InitialInterval: 3 * time.Second}, pause: On, want: 5 * time.Minute},
 	} {
-		var e envelope
+		var e callHeader
 		suite.NewTestWorkflowEnvironment().ExecuteWorkflow(func(ctx workflow.Context) error {
 			e.noteOptions(workflow.WithRetryPolicy(ctx, test.retry), "act", Policy{Pause: test.pause})
 			return nil
@@ -42,17 +42,17 @@ func TestHeader_has_a_field_for_the_maximum_interval_only_if_nothing_else_shows_
 func TestCallOf_reads_the_configured_options_from_each_kind_of_header(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		env  envelope
-		want activitytask.Call
+		header callHeader
+		want   activitytask.Call
 	}{
 		"no options":   {},
-		"the attempts": {env: envelope{Attempts: new(int32(3))}, want: activitytask.Call{Known: true, Attempts: 3}},
+		"the attempts": {header: callHeader{Attempts: new(int32(3))}, want: activitytask.Call{Known: true, Attempts: 3}},
 		"widened options": {
-			env:  envelope{Original: &original{Bound: 4, StartToClose: time.Minute}},
-			want: activitytask.Call{Known: true, Attempts: 4, StartToClose: time.Minute},
+			header: callHeader{Original: &original{Bound: 4, StartToClose: time.Minute}},
+			want:   activitytask.Call{Known: true, Attempts: 4, StartToClose: time.Minute},
 		},
 	} {
-		payload, err := encodeEnvelope(test.env)
+		payload, err := encodeHeader(test.header)
 		if err != nil {
 			t.Fatal(err)
 		}

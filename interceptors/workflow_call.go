@@ -19,7 +19,7 @@ type activityCall struct {
 
 	// What the workflow's code has asked for, and what it has got.
 	activityType string
-	given        envelope
+	given        callHeader
 	future       workflow.Future // nil until the program's interceptors have returned
 
 	// What has reached the SDK.
@@ -36,62 +36,62 @@ type activityCall struct {
 func newCall(ctx workflow.Context, run *workflowInbound, activityType string, isLocal bool) *activityCall {
 	run.calls++
 	c := &activityCall{run: run, number: run.calls, isLocal: isLocal, activityType: activityType}
-	c.given = c.complete(ctx, activityType, envelopeOf(ctx, activityType))
+	c.given = c.complete(ctx, activityType, callHeaderOf(ctx, activityType))
 	c.describe(ctx, activityType, &c.given)
 	return c
 }
 
-// complete returns the whole header of a call. env has only the settings from the workflow's context.
-func (c *activityCall) complete(ctx workflow.Context, activityType string, env envelope) envelope {
+// complete returns the whole header of a call. header has only the settings from the workflow's context.
+func (c *activityCall) complete(ctx workflow.Context, activityType string, header callHeader) callHeader {
 	options := &c.run.worker.options
-	policy := options.policy(activityType, env.Policy)
-	env.Call = c.number
-	env.Hidden = policy.Status != On
-	env.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
+	policy := options.policy(activityType, header.Policy)
+	header.Call = c.number
+	header.Hidden = policy.Status != On
+	header.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
 	if c.isLocal { // it cannot wait for Redis, and so checks no hold
-		return env
+		return header
 	}
 	if around := scopeAround(ctx, activityType); around != nil {
-		env.Holds = around.holds(ctx)
-		env.Holds.Canceled = c.run.cancels.before(ctx, around)
-		env.Holds.HasOneAttempt = env.Holds.Canceled != nil && !retriesTimeout(retryPolicyOf(workflow.GetActivityOptions(ctx)), 1)
+		header.Holds = around.holds(ctx)
+		header.Holds.Canceled = c.run.cancels.before(ctx, around)
+		header.Holds.HasOneAttempt = header.Holds.Canceled != nil && !retriesTimeout(retryPolicyOf(workflow.GetActivityOptions(ctx)), 1)
 	}
 	if options.Pause.Attempts == On {
-		env.noteOptions(ctx, activityType, policy)
+		header.noteOptions(ctx, activityType, policy)
 	}
-	return env
+	return header
 }
 
-// intercepted returns the envelope for a context that the program's interceptors have passed on. It rejects nothing,
+// intercepted returns the callHeader for a context that the program's interceptors have passed on. It rejects nothing,
 // because that would change the commands of running workflows. The activity's worker rejects what is invalid.
-func (c *activityCall) intercepted(ctx workflow.Context, activityType string) envelope {
-	env, given := envelopeOf(ctx, activityType), &c.given
-	if isOwn(activityType) && (env.Hold != nil || !env.CanceledSince.IsZero()) { // a step of a hold
+func (c *activityCall) intercepted(ctx workflow.Context, activityType string) callHeader {
+	header, given := callHeaderOf(ctx, activityType), &c.given
+	if isOwn(activityType) && (header.Hold != nil || !header.CanceledSince.IsZero()) { // a step of a hold
 		// The interceptors of a later plugin get the call before newCall does, so given may have their settings too.
-		env.Ref, env.Named = nil, nil
+		header.Ref, header.Named = nil, nil
 		if activityType == hold.AcquireActivity {
-			env.Named = env.Hold.named()
+			header.Named = header.Hold.named()
 		}
-		policy := given.Policy.over(env.Policy)
-		env.Policy = Policy{Status: policy.Status, Pause: policy.Pause}
-		return c.complete(ctx, activityType, env)
+		policy := given.Policy.over(header.Policy)
+		header.Policy = Policy{Status: policy.Status, Pause: policy.Pause}
+		return c.complete(ctx, activityType, header)
 	}
 	if activityType == keepActivity { // it must not wait for the context's locks, during which the configs would expire
-		policy := given.Policy.over(env.Policy)
-		return c.complete(ctx, activityType, envelope{Task: keepTask, Policy: Policy{Status: policy.Status, Pause: policy.Pause}})
+		policy := given.Policy.over(header.Policy)
+		return c.complete(ctx, activityType, callHeader{Task: keepTask, Policy: Policy{Status: policy.Status, Pause: policy.Pause}})
 	}
 	if isOwn(activityType) {
-		env.Ref, env.Named = given.Ref, given.Named
-		env.Policy = given.Policy.over(Policy{Status: env.Policy.Status, Pause: env.Policy.Pause})
-		return c.complete(ctx, activityType, env)
+		header.Ref, header.Named = given.Ref, given.Named
+		header.Policy = given.Policy.over(Policy{Status: header.Policy.Status, Pause: header.Policy.Pause})
+		return c.complete(ctx, activityType, header)
 	}
-	env.Named = scopeOf(ctx).withoutHeld(env.Named)
-	env.Policy = env.Policy.over(given.Policy) // an interceptor cannot read the call's policy, and must not drop its lock
-	env = c.complete(ctx, activityType, env)
-	if env.Holds != nil {
-		env.Holds.SkipsHeld = env.Policy.Lock != given.Policy.Lock || env.Policy.LockKey != given.Policy.LockKey
+	header.Named = scopeOf(ctx).withoutHeld(header.Named)
+	header.Policy = header.Policy.over(given.Policy) // an interceptor cannot read the call's policy, and must not drop its lock
+	header = c.complete(ctx, activityType, header)
+	if header.Holds != nil {
+		header.Holds.SkipsHeld = header.Policy.Lock != given.Policy.Lock || header.Policy.LockKey != given.Policy.LockKey
 	}
-	return env
+	return header
 }
 
 // isAbout reports whether the call's status events should describe the activity of this type that is being sent to the
@@ -102,10 +102,10 @@ func (c *activityCall) isAbout(activityType string) bool {
 }
 
 // describe sets the fields that all status events of the call share, such as the task name.
-func (c *activityCall) describe(ctx workflow.Context, activityType string, env *envelope) {
-	c.event = notifier.Event{TaskID: cmp.Or(env.Task, activityType), Call: c.number, ActivityType: activityType}
+func (c *activityCall) describe(ctx workflow.Context, activityType string, header *callHeader) {
+	c.event = notifier.Event{TaskID: cmp.Or(header.Task, activityType), Call: c.number, ActivityType: activityType}
 	c.queue = cmp.Or(workflow.GetActivityOptions(ctx).TaskQueue, workflow.GetInfo(ctx).TaskQueueName)
-	c.isHidden = env.Hidden
+	c.isHidden = header.Hidden
 }
 
 // publishPending publishes PENDING, once. A local activity has none: it starts immediately, in this worker.

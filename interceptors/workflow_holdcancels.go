@@ -53,7 +53,7 @@ func (l *cancelLog) watch(ctx workflow.Context, run *workflowInbound) {
 // add notes an activity if it is inside a hold. One whose context is canceled already never starts.
 func (l *cancelLog) add(ctx workflow.Context, activityType string, future workflow.Future) {
 	around := scopeAround(ctx, activityType)
-	if l.sdk == nil || around == nil || around.hasFirstRules || ctx.Err() != nil {
+	if l.sdk == nil || around == nil || around.usesV06Rules || ctx.Err() != nil {
 		return
 	}
 	if len(l.open) == 0 || l.open[len(l.open)-1].ctx.Done() != ctx.Done() {

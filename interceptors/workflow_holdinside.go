@@ -149,7 +149,7 @@ type abandonedChild struct {
 
 // startChild starts a child workflow inside the scope.
 func (s *scope) startChild(ctx workflow.Context, start func(workflow.Context) workflow.ChildWorkflowFuture) workflow.ChildWorkflowFuture {
-	if s == nil || s.hasFirstRules || ctx.Err() != nil { // the SDK starts no child with a canceled context
+	if s == nil || s.usesV06Rules || ctx.Err() != nil { // the SDK starts no child with a canceled context
 		return start(ctx)
 	}
 	options := workflow.GetChildWorkflowOptions(ctx)

@@ -34,7 +34,7 @@ func TestResultsThatArriveTogetherCostLinearTime(t *testing.T) {
 	const calls = 2000 // Temporal's maximum of pending activities
 	host := new(countingHost)
 	var before, after runtime.MemStats
-	run := &workflowInbound{worker: &workerInterceptor{host: host, optional: wiring.Resolve(host), options: Options{}.withDefaults()}}
+	run := &workflowInbound{worker: &workerInterceptor{host: host, plugin: wiring.Resolve(host), options: Options{}.withDefaults()}}
 
 	env := new(sdktest.WorkflowTestSuite).NewTestWorkflowEnvironment()
 	env.SetWorkerOptions(worker.Options{DeadlockDetectionTimeout: time.Minute})

@@ -117,16 +117,16 @@ const rulesChange = "temporal-redis-hold-"
 // A 0.6 worker would ignore the marker, and write a history that no version can replay. To prevent that, the caller
 // gives the returned id to the acquiring activity. A 0.6 worker expects another id, and so fails the workflow task.
 func (s *scope) chooseRules(ctx workflow.Context) (activityID string) {
-	if inTestEnvironment(ctx) || (s.run != nil && s.run.hasLeftFirstRules) {
+	if inTestEnvironment(ctx) || (s.run != nil && s.run.hasVersionMarker) {
 		return ""
 	}
 	change := rulesChange + strconv.Itoa(workflow.GetInfo(ctx).GetCurrentHistoryLength())
 	if workflow.GetVersion(ctx, change, workflow.DefaultVersion, 1) == workflow.DefaultVersion {
-		s.hasFirstRules = true
+		s.usesV06Rules = true
 		return ""
 	}
 	if s.run != nil {
-		s.run.hasLeftFirstRules = true
+		s.run.hasVersionMarker = true
 	}
 	return change
 }
@@ -164,9 +164,9 @@ type scope struct {
 	ref   holdRef
 	outer *scope
 	run   *workflowInbound // nil on a worker without the plugin
-	// hasFirstRules is true for the rules of version 0.6: all activities inside get WaitForCancellation, and an error
+	// usesV06Rules is true for the rules of version 0.6: all activities inside get WaitForCancellation, and an error
 	// of the function cancels nothing.
-	hasFirstRules bool
+	usesV06Rules bool
 
 	function     workflow.Context // nil until the function starts
 	inside       inside
@@ -256,7 +256,7 @@ func (s *scope) acquire(ctx workflow.Context) error {
 func (s *scope) runFunction(ctx workflow.Context, fn func(workflow.Context) error) error {
 	s.requirePlugin(ctx)
 	inner, onError := ctx, func() {}
-	if !s.hasFirstRules {
+	if !s.usesV06Rules {
 		inner, onError = s.inside.withCancel(ctx)
 	}
 	defer func() {
@@ -368,7 +368,7 @@ func (s *scope) holds(ctx workflow.Context) *holds {
 		return nil
 	}
 	all := holds{
-		IsBounded:   !s.hasFirstRules && !workflow.GetActivityOptions(ctx).WaitForCancellation,
+		IsBounded:   !s.usesV06Rules && !workflow.GetActivityOptions(ctx).WaitForCancellation,
 		OriginalRun: workflow.GetInfo(ctx).OriginalRunID,
 	}
 	for ; s != nil; s = s.outer {

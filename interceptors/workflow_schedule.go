@@ -26,7 +26,7 @@ func (o *workflowOutbound) HasLastCompletionResult(ctx workflow.Context) bool {
 // publishes PENDING. The result is published when the run sees it.
 func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
 	around := scopeAround(ctx, activityType)
-	if around != nil && around.hasFirstRules {
+	if around != nil && around.usesV06Rules {
 		ctx = workflow.WithWaitForCancellation(ctx, true)
 	}
 	const isLocal = false
@@ -79,7 +79,7 @@ func (o *workflowOutbound) ExecuteNexusOperation(ctx workflow.Context, in interc
 // scheduler passes a call on toward the SDK.
 type scheduler func(workflow.Context) workflow.Future
 
-// schedule schedules an activity with its envelope in the header. If the call names an invalid lock or limit, it
+// schedule schedules an activity with its callHeader in the header. If the call names an invalid lock or limit, it
 // adds nothing to history, and returns a failed future.
 func schedule(ctx workflow.Context, call *activityCall, next scheduler) workflow.Future {
 	if err := validateCall(ctx, &call.given); err != nil {
@@ -91,12 +91,12 @@ func schedule(ctx workflow.Context, call *activityCall, next scheduler) workflow
 	return next(workflow.WithValue(ctx, passageKey, passage{call: call}))
 }
 
-func validateCall(ctx workflow.Context, env *envelope) (err error) {
-	if env.Named != nil {
-		err = env.Named.validate()
+func validateCall(ctx workflow.Context, header *callHeader) (err error) {
+	if header.Named != nil {
+		err = header.Named.validate()
 	}
-	if env.Holds != nil && err == nil {
-		return scopeOf(ctx).admit(env.Named)
+	if header.Holds != nil && err == nil {
+		return scopeOf(ctx).admit(header.Named)
 	}
 	return err
 }
@@ -106,13 +106,13 @@ func invalidCall(why error) error {
 	return temporal.NewNonRetryableApplicationError(why.Error(), PolicyInvalid, nil)
 }
 
-func writeHeader(ctx workflow.Context, env *envelope) {
-	payload, err := encodeEnvelope(*env)
+func writeHeader(ctx workflow.Context, header *callHeader) {
+	payload, err := encodeHeader(*header)
 	if err != nil {
 		workflow.GetLogger(ctx).Error("activity scheduled without the plugin's header", "error", err)
 		return
 	}
-	if header := interceptor.WorkflowHeader(ctx); header != nil {
-		header[headerKey] = payload
+	if fields := interceptor.WorkflowHeader(ctx); fields != nil {
+		fields[headerKey] = payload
 	}
 }

@@ -53,20 +53,20 @@ func (s *sender) send(ctx workflow.Context, activityType string, isLocal bool, n
 		call = &activityCall{run: s.run}
 	}
 	call.isLocal = isLocal
-	env := call.intercepted(ctx, activityType)
-	if differ(&env, &call.given) {
+	header := call.intercepted(ctx, activityType)
+	if differ(&header, &call.given) {
 		ctx = sdkside.WithOwnHeader(ctx)
-		writeHeader(ctx, &env)
+		writeHeader(ctx, &header)
 	}
 	ctx = workflow.WithValue(ctx, passageKey, passage{call: call, sentAs: activityType})
-	if env.InTestEnv {
-		next = s.inTestEnvironment(&env, activityType, next)
+	if header.InTestEnv {
+		next = s.inTestEnvironment(&header, activityType, next)
 	}
 	if !call.isAbout(activityType) {
 		return next(ctx)
 	}
 
-	call.describe(ctx, activityType, &env)
+	call.describe(ctx, activityType, &header)
 	future := next(ctx)
 	call.isSent, call.scheduled = true, sdkside.Unwrap(future)
 	if isDelayed := call.future != nil; isDelayed {
@@ -76,13 +76,13 @@ func (s *sender) send(ctx workflow.Context, activityType string, isLocal bool, n
 }
 
 //workflowcheck:ignore
-func differ(a, b *envelope) bool { return !reflect.DeepEqual(a, b) }
+func differ(a, b *callHeader) bool { return !reflect.DeepEqual(a, b) }
 
 // inTestEnvironment returns a scheduler that repeats the activity after each requeue.
-func (s *sender) inTestEnvironment(env *envelope, activityType string, next scheduler) scheduler {
+func (s *sender) inTestEnvironment(header *callHeader, activityType string, next scheduler) scheduler {
 	var acquired *holdRef
 	if activityType == hold.AcquireActivity {
-		acquired = env.Hold
+		acquired = header.Hold
 	}
 	return func(ctx workflow.Context) workflow.Future { return untilCounted(ctx, s.run, acquired, next) }
 }
@@ -95,11 +95,11 @@ func withSetting(ctx workflow.Context, key workflowKey, value any) workflow.Cont
 	if p.sentAs == "" {
 		return ctx
 	}
-	env := p.call.intercepted(ctx, p.sentAs)
+	header := p.call.intercepted(ctx, p.sentAs)
 	if !p.call.isSent {
-		p.call.describe(ctx, p.sentAs, &env)
+		p.call.describe(ctx, p.sentAs, &header)
 	}
 	ctx = sdkside.WithOwnHeader(ctx)
-	writeHeader(ctx, &env)
+	writeHeader(ctx, &header)
 	return ctx
 }

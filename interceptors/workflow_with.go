@@ -68,21 +68,21 @@ func warnWithoutPlugin(ctx workflow.Context, effect string) {
 	}
 }
 
-// envelopeOf returns the options that the workflow's code has set for a call.
-func envelopeOf(ctx workflow.Context, activityType string) envelope {
-	var e envelope
+// callHeaderOf returns the options that the workflow's code has set for a call.
+func callHeaderOf(ctx workflow.Context, activityType string) callHeader {
+	var h callHeader
 	if ref, ok := ctx.Value(refKey).(redisstate.Ref); ok {
-		e.Ref = &ref
+		h.Ref = &ref
 	}
-	e.Task, _ = ctx.Value(taskKey).(string)
-	e.Policy, _ = ctx.Value(policyKey).(Policy)
+	h.Task, _ = ctx.Value(taskKey).(string)
+	h.Policy, _ = ctx.Value(policyKey).(Policy)
 	if n, ok := ctx.Value(namedKey).(named); ok && !isOfSession(activityType) {
-		e.Named = &n
+		h.Named = &n
 	}
 	if ref, ok := ctx.Value(ownHoldKey).(holdRef); ok {
-		e.Hold = &ref
+		h.Hold = &ref
 	}
-	e.Around, _ = ctx.Value(aroundKey).(*holds)
-	e.CanceledSince, _ = ctx.Value(canceledKey).(time.Time)
-	return e
+	h.Around, _ = ctx.Value(aroundKey).(*holds)
+	h.CanceledSince, _ = ctx.Value(canceledKey).(time.Time)
+	return h
 }

@@ -50,7 +50,7 @@ func (s *testSink) append(ctx context.Context, batches []*batch) []appended {
 	s.appends = append(s.appends, time.Now())
 	results := make([]appended, len(batches))
 	for i, b := range batches {
-		results[i].begun = len(s.log[b.workflowID]) == 0
+		results[i].needsListing = len(s.log[b.workflowID]) == 0
 		results[i].err = s.appendOne(ctx, b)
 		results[i].lastID = int64(len(s.log[b.workflowID]))
 	}
