@@ -211,5 +211,6 @@ func TestCriticalActivity_cannot_be_a_local_activity(t *testing.T) {
 	env := testsuite.NewActivityEnvironment(t, testsuite.Options{Plugin: worker.Options{DefaultPolicy: interceptors.Critical}})
 	_, err := env.ExecuteLocalActivity(doNothing)
 	wantFinal(t, err, interceptors.PolicyInvalid)
-	wantText(t, err, "regular activity")
+	wantText(t, err, "lock, limit or policy cannot be applied")
+	wantText(t, err, "regular activity, or schedule it without WithLock and WithLimit, and with Policy.Lock Off")
 }

@@ -26,12 +26,13 @@ func checkDefaultUser(ctx context.Context, d *doctorCommand, master checkedMaste
 	replies, checked := dryRunAsDefault(ctx, master)
 	switch {
 	case !checked:
-		d.noteForAdministrator("whether the user default would lose writes at a restart", "+acl|dryrun")
+		d.noteForAdministrator(`whether the permissions of the ACL user "default" would make a restart lose writes`, "+acl|dryrun")
 	case slices.ContainsFunc(replies, func(reply *redis.StringCmd) bool { return reply.Val() != "OK" }):
-		d.add(statusWarn, master.name, "users", "the user default may not write the plugin's keys, so a restart of some versions "+
-			"loses the writes of scripts and transactions; on all servers, use the rule: user default off ~* &* +@all (docs/acl.md)")
+		d.add(statusWarn, master.name, "users", `the ACL user "default" is not allowed to write the plugin's keys; `+
+			"some Redis versions load the append-only file as that user, and so lose the writes of scripts and transactions at a restart; "+
+			"on all servers, use the rule: user default off ~* &* +@all (docs/acl.md)")
 	default:
-		d.add(statusOK, master.name, "users", "the user default may load the append-only file")
+		d.add(statusOK, master.name, "users", `the ACL user "default" has the permissions to load the append-only file`)
 	}
 }
 

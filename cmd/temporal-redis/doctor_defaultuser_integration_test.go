@@ -19,9 +19,9 @@ func TestDoctor_warns_of_a_user_default_that_cannot_load_the_append_only_file(t 
 			server := redistest.Start(t, redistest.WithPersistence(),
 				documentedUser(t, "worker"), documentedUser(t, "admin"), redistest.WithUser("default", "off", rule))
 			_, found := runDoctor(t, map[string]string{"REDIS_URL": server.URLFor("admin", "SECRET")})
-			wantFinding(t, found, "configs users", want, "the user default")
+			wantFinding(t, found, "configs users", want, `the ACL user "default"`)
 			code, out, errs := runCLI(t, map[string]string{"REDIS_URL": server.URLFor("worker", "SECRET")}, "doctor", "--json")
-			if code != exitOK || strings.Contains(out, "user default") || !strings.Contains(errs, "note: not checked: whether the user default") {
+			if code != exitOK || strings.Contains(out, "the ACL user") || !strings.Contains(errs, "note: not checked: whether the permissions") {
 				t.Errorf("as worker: got exit code %d, output %s, errors %q; want a note, and no finding", code, out, errs)
 			}
 		})

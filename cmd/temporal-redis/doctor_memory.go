@@ -45,7 +45,7 @@ func checkMemory(ctx context.Context, d *doctorCommand, client redis.UniversalCl
 			d.add(statusWarn, server, "memory", "%d MB used; no limit is known, so status events can fill Redis; set maxmemory, or REDIS_MAX_MEMORY",
 				node.UsedMemory/mb)
 		case float64(node.UsedMemory) >= memory.DeleteFrom*float64(node.MaxMemory):
-			d.add(statusWarn, server, "memory", "%d of %d MB used, so workers give up status events; raise maxmemory before Redis rejects writes",
+			d.add(statusWarn, server, "memory", "%d of %d MB used, so workers delete old status events; raise maxmemory before Redis rejects writes",
 				node.UsedMemory/mb, node.MaxMemory/mb)
 		default:
 			addMemory(d, server, node)

@@ -143,10 +143,10 @@ func TestDoctor_says_what_it_could_not_check(t *testing.T) {
 		"CONFIG is denied":        {check: failover, replies: cannedReplies{"CONFIG": deniedReply}, want: "min-replicas-to-write"},
 		"CLUSTER NODES is denied": {check: checkShard, replies: cannedReplies{"CLUSTER": deniedReply}, want: "open slots"},
 		"no append-only file":     {check: checkDefaultUser, replies: cannedReplies{"INFO": withoutFile, "EVAL": "0"}},
-		"INFO is denied":          {check: checkDefaultUser, replies: cannedReplies{"INFO": deniedReply, "EVAL": "0"}, want: "whether the user default"},
-		"ACL would be denied":     {check: checkDefaultUser, replies: cannedReplies{"INFO": withFile, "EVAL": "0"}, want: "whether the user default"},
+		"INFO is denied":          {check: checkDefaultUser, replies: cannedReplies{"INFO": deniedReply, "EVAL": "0"}, want: "whether the permissions"},
+		"ACL would be denied":     {check: checkDefaultUser, replies: cannedReplies{"INFO": withFile, "EVAL": "0"}, want: "whether the permissions"},
 		"ACL gets an error": {
-			check: checkDefaultUser, replies: cannedReplies{"INFO": withFile, "EVAL": "1", "ACL": "-ERR no"}, want: "whether the user default",
+			check: checkDefaultUser, replies: cannedReplies{"INFO": withFile, "EVAL": "1", "ACL": "-ERR no"}, want: "whether the permissions",
 		},
 	} {
 		d := new(doctorCommand)

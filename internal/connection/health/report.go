@@ -97,12 +97,13 @@ func (r *reporter) log(ctx context.Context, before, now Status, cause error, nev
 		const usual = "check user, password, ACL rules and TLS settings of this client " +
 			"(REDIS_USERNAME, REDIS_PASSWORD or REDIS_PASSWORD_FILE, REDIS_TLS_CA)"
 		log.ErrorContext(ctx, "Redis denied access; waiting activities resume as soon as it accepts the client",
-			"reason", string(now.Reason), "remedy", cmp.Or(rediserr.RemedyOf(cause), usual))
+			"redis", r.address, "reason", string(now.Reason), "remedy", cmp.Or(rediserr.RemedyOf(cause), usual))
 	case began && neverReached:
 		log.ErrorContext(ctx, "this process has never reached Redis; waiting activities resume as soon as it does",
 			"redis", r.address, "reason", string(now.Reason), "remedy", "check the address (REDIS_URL, REDIS_LOCK_URLS), and that Redis runs there")
 	case began:
-		log.WarnContext(ctx, "Redis is unavailable; waiting activities resume as soon as it is back", "reason", string(now.Reason))
+		log.WarnContext(ctx, "Redis is unavailable; waiting activities resume as soon as it is back",
+			"redis", r.address, "reason", string(now.Reason))
 	case before.State == Down && now.State != Down:
 		log.InfoContext(ctx, "Redis is back", "reason", string(r.firstReason), "duration", now.Since.Sub(before.Since))
 	}
