@@ -95,9 +95,10 @@ func addsNothing(ev, last notifier.Event) bool {
 	return last.Wait != nil && *ev.Wait == *last.Wait
 }
 
-// publish passes a status, with Temporal's workflow id, to the background publisher. All statuses go through it:
-// those of attempts, of calls as their workflow sees them (workflow_schedule.go), of runs (workflow_run.go, ending.go) and of
-// clients (client.go). An invalid event is logged and dropped, so that publishing never fails the caller.
+// publish passes a status, with Temporal's workflow id, to the background publisher. All statuses go through it: the
+// statuses of attempts, of calls as their workflow sees them (workflow_schedule.go), of runs (workflow_run.go,
+// ending.go) and of clients (client.go). An invalid event is logged and dropped, so that publishing never fails the
+// caller.
 func publish(ctx context.Context, o *Options, p notifier.Publisher, ev notifier.Event) {
 	if p == nil {
 		return

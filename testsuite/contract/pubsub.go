@@ -30,7 +30,7 @@ type PubSubBackend struct {
 	// closes it at the end of the test. The backend adds other options, such as namespace and
 	// telemetry.
 	OpenPublisher func(tb testing.TB, opts notifier.PublisherOptions) PubSubPublisher
-	// OpenSubscriber does the same for a subscriber.
+	// OpenSubscriber returns another subscriber on the store, and closes it at the end of the test.
 	OpenSubscriber func(tb testing.TB, opts notifier.SubscriberOptions) PubSubSubscriber
 	// Flush deletes all data, as FLUSHALL does.
 	Flush func(tb testing.TB)
