@@ -102,7 +102,7 @@ func (l apiLoad) callsPerSecond(ctx context.Context, transport http.RoundTripper
 				if succeeds(ctx, transport, url) {
 					completed.Add(1)
 				} else {
-					_ = sleep(ctx, time.Second) // as Temporal does; the loop notices the end
+					_ = sleep(ctx, time.Second) // the delay of a retry in Temporal; the loop checks ctx
 				}
 			}
 		})

@@ -123,7 +123,7 @@ func (f accountFleet) call(ctx context.Context, provider mockprovider.Client) {
 	random := rand.New(rand.NewPCG(rand.Uint64(), 0))
 	for ctx.Err() == nil {
 		if call(ctx, provider, random) != nil {
-			_ = sleep(ctx, time.Second) // as Temporal does; the loop notices the end
+			_ = sleep(ctx, time.Second) // the delay of a retry in Temporal; the loop checks ctx
 		}
 	}
 }

@@ -46,7 +46,7 @@ func main() {
 	}
 }
 
-// run is main without the process.
+// run runs the command with these arguments. Unlike main, it does not exit.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	o := harness.Options{Out: stdout, Log: stderr}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)

@@ -13,8 +13,8 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// This file has what workers do about the canceled activities inside a hold, for which the release
-// (workflow_holdinside.go) and new activities (workflow_holdcancels.go) wait cancelGrace at most.
+// This file has the worker's side of canceled activities inside a hold. The hold's release (workflow_holdinside.go)
+// and new activities (workflow_holdcancels.go) wait for such activities, for cancelGrace at most.
 
 // withCancelRequests returns a context that is canceled when the workflow has canceled the activity. The SDK learns of
 // that only from heartbeats. Call end when the code returns.

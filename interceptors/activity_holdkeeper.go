@@ -77,7 +77,7 @@ func (k *holdKeeper) validate(locks []string, limits []limit) error {
 		return nil
 	}
 	for _, ref := range k.header.Holds.Inside {
-		if ref.isAmong(locks, limits) { // by the key function of its policy
+		if ref.isAmong(locks, limits) { // the key function of its policy has returned the name of an enclosing hold
 			return k.policyError(ref.heldAlready())
 		}
 	}

@@ -10,7 +10,8 @@ import (
 )
 
 // A run that was reset to a step inside RunLimited has the grant of the old run in its history, and no permit. Its
-// activities take one under the new run's claim. They share it, and the release frees whatever that claim has got.
+// activities take a permit under the new run's claim. They share that permit, and the release frees whatever that
+// claim has got.
 
 // regainPermits waits until a run that was reset has a permit for each RunLimited around the activity.
 func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) error {

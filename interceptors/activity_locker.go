@@ -354,8 +354,9 @@ func (l *locker) release(ctx context.Context) {
 	l.held = nil
 }
 
-// releaseButStayInLine is release for an attempt that has to wait for something else first. Until leave is called, the
-// waiters behind it in this worker wait for the same reason. Otherwise each of them would keep the locks idle in turn.
+// releaseButStayInLine releases the attempt's locks and permits, but keeps its positions in their lines while it waits
+// for something else. Until leave is called, the waiters behind it in this worker wait for the same reason. Otherwise
+// each of them would keep the locks idle in turn.
 func (l *locker) releaseButStayInLine(ctx context.Context, why blocker) (leave func()) {
 	var tickets []*waitlist.Ticket
 	for _, g := range l.held {

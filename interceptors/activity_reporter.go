@@ -10,8 +10,8 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// reporter publishes the statuses and the progress of one attempt. It is safe for concurrent use: calls of stores in
-// the user's code publish, too.
+// reporter publishes the statuses and the progress of one attempt. It is safe for concurrent use: a store call in
+// the user's code also publishes a status when it waits for Redis.
 type reporter struct {
 	*call
 	progress *notifier.PacedPublisher // for events of the user's code; nil: there is no publisher

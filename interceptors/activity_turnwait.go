@@ -70,8 +70,8 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 	}
 }
 
-// takePermitWithLocks is takePermit for an attempt that has its locks. It fails with errMissedTurn if they would be idle
-// for long.
+// takePermitWithLocks waits for a permit of the task queue while the attempt holds its locks. It fails with
+// errMissedTurn if the locks would be idle for long.
 func (t *turnWait) takePermitWithLocks(ctx context.Context) error {
 	if t.queue.blocker().hasLongDebt() { // before the first check of claim, because many waiters can get the lock in one debt
 		return errMissedTurn
@@ -100,7 +100,7 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 		t.queue.release() // an activity of another tenant may be able to start
 	}
 	t.holds.sweep(ctx, why)
-	holder := why.waiting.Owner // the test has only a task, and a workflow's hold only a workflow
+	holder := why.waiting.Owner // testsuite's HoldLock sets only a task, and RunLocked only a workflow
 	heldInVirtualTime := t.header.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
 	// The first of the line may wait for a permit of the task queue. The attempt's earlier locks are then idle too.
 	keepsLocksIdle := why.id.Kind == limits.Queue && len(t.locks.held) > 0 && time.Since(t.started) >= idleHold
@@ -201,8 +201,8 @@ func (t *turnWait) observe() {
 	t.worker.metrics.ActivityLockWait.Observe(max(time.Since(since), 0).Seconds())
 }
 
-// Every waiter that names the holder of a lock publishes an event whenever that changes. So in a long line only
-// those at the front do.
+// Every waiter that names the holder of a lock publishes an event whenever the holder changes. To limit these events,
+// in a line longer than shortLine only the waiters at the front name the holder.
 const (
 	shortLine = 10
 	front     = 3
@@ -215,8 +215,8 @@ func (t *turnWait) publishInLine(ctx context.Context, ticket *waitlist.Ticket, t
 	try := t.info.Attempt - requeued
 	memo := fmt.Sprint(try, *event.Wait)
 
-	// After a requeue by another worker there is no memo. The last status is still WAITING, unless the code has run
-	// since, or there was an outage.
+	// After a requeue by another worker this worker does not know what was last published. The last status is still
+	// WAITING, unless the code has run since, or there was an outage.
 	isPassingThrough := requeuesEarly && requeued > 0 && try == 1
 	if (memo == ticket.Memo || isPassingThrough) && !t.worker.hadRecentOutage() {
 		t.status.assumePublished(event)

@@ -40,7 +40,8 @@ func subjectOf(why blocker) waitSubject {
 	return waitSubject{span: telemetry.SpanLimitWait, id: why.id}
 }
 
-// note starts or continues a wait. It takes a while to notice one, so the first is dated back to since.
+// note starts or continues a wait. A wait is noticed only after a while, so the first span starts at since instead of
+// now.
 func (s *waitSpans) note(ctx context.Context, subject waitSubject, since time.Time) {
 	if subject == s.subject {
 		return

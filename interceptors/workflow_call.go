@@ -17,12 +17,12 @@ type activityCall struct {
 	number  int64
 	isLocal bool
 
-	// What the workflow's code has asked for, and what it has got.
+	// These describe the call as the workflow's code has made it, and the future that the code has got.
 	activityType string
 	given        callHeader
 	future       workflow.Future // nil until the program's interceptors have returned
 
-	// What has reached the SDK.
+	// These describe the call as it has reached the SDK, after the program's interceptors.
 	isSent    bool
 	scheduled sdkside.Future // nil if it is not sent, or a wrapper hides it
 

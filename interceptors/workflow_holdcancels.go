@@ -82,7 +82,7 @@ func (l *cancelLog) updateCanceled(ctx workflow.Context) {
 	}
 }
 
-// before returns what a new activity inside a scope has to wait for.
+// before returns the canceled activities for which a new activity inside a scope has to wait.
 func (l *cancelLog) before(ctx workflow.Context, s *scope) []cancellation {
 	ordered := s.outermostOrdered()
 	if ordered == nil || l.sdk == nil {

@@ -25,8 +25,9 @@ import (
 // that fails.
 const cancelGrace = 2*activitytask.Round + 10*time.Second
 
-// compensationRounds is how often the other coroutines may run after an error, before the release looks at what is open.
-// One that compensates may first have to hear from others, and each of those takes a round.
+// compensationRounds is how often the other coroutines may run after an error, before the release looks at what is
+// open. A coroutine that starts a compensation may first have to be woken by a chain of others, and each link of that
+// chain takes one round.
 const compensationRounds = 8
 
 // inside tracks the activities and child workflows that the function of a hold has started, also in nested holds.
@@ -55,7 +56,7 @@ type step struct {
 	child     workflow.Context // the child workflow's context; nil for an activity
 	isBounded bool             // the step is a child workflow without WaitForCancellation
 
-	hadGrace bool // a release has waited cancelGrace for it, and no other does
+	hadGrace bool // one release has already waited cancelGrace for it, so no other release waits
 }
 
 // hasClosed reports whether nothing is left to wait for. It does not block.
@@ -117,9 +118,10 @@ func (in *inside) add(ctx workflow.Context, started *step) {
 // minFanOut is the number of open activities from which a new one no longer looks at all the others.
 const minFanOut = 64
 
-// mustReadBefore reports whether commands may depend on reading the canceled futures now, as released versions did before
-// each step. Get of a program's wrapper may add commands. Get of the SDK only makes all coroutines run once more, as
-// resultObserver.observe does anyway for an activity with status events.
+// mustReadBefore reports whether the futures of canceled activities have to be read before this step starts. Earlier
+// releases read them before each step, and the commands in their histories may depend on that. Get of a program's
+// wrapper may add commands. Get of the SDK only makes all coroutines run once more, as resultObserver.observe does
+// anyway for an activity with status events.
 func (in *inside) mustReadBefore(started *step) bool {
 	isObserved := !started.isChild() && !started.call.given.Hidden
 	return in.hasWrappers || !isObserved || len(in.unread) < minFanOut
@@ -176,8 +178,8 @@ func (s *scope) startChild(ctx workflow.Context, start func(workflow.Context) wo
 	return future
 }
 
-// withCancel returns the context of the function, and what cancels it after an error. The abandoned children that this
-// would cancel follow the outer context from then on.
+// withCancel returns the context of the function, and a function that cancels it after an error. Child workflows with
+// the close policy abandon are spared, and from then on are canceled only with the outer context.
 func (in *inside) withCancel(outer workflow.Context) (_ workflow.Context, onError func()) {
 	inner, cancel := workflow.WithCancel(outer)
 	return inner, func() {

@@ -145,7 +145,8 @@ func errorAfterRelease(ofFunction, ofRelease error) error {
 	switch {
 	case ofRelease == nil:
 		return ofFunction
-	case ofFunction == nil, workflow.IsContinueAsNewError(ofFunction): // as a cause it would still take effect
+	// A ContinueAsNewError must not become the cause, because the SDK would still continue as new.
+	case ofFunction == nil, workflow.IsContinueAsNewError(ofFunction):
 		return ofRelease
 	case !isLoss, hasType(ofFunction, loss.Type()):
 		return ofFunction
@@ -200,8 +201,9 @@ func (s *scope) outermost() *scope {
 	return s
 }
 
-// outermostOrdered returns the outermost scope whose new activities wait for its canceled ones, or nil. A permit excludes
-// nobody, so under a limit only compensations wait: those that follow the cancellation of the whole function.
+// outermostOrdered returns the outermost scope whose new activities wait for its canceled ones, or nil. A permit gives
+// no exclusive access, so under a limit only compensations wait: those that follow the cancellation of the whole
+// function.
 func (s *scope) outermostOrdered() (ordered *scope) {
 	for ; s != nil; s = s.outer {
 		if s.ref.isLock() || s.function.Err() != nil {
@@ -251,8 +253,8 @@ func (s *scope) acquire(ctx workflow.Context) error {
 	return err
 }
 
-// runFunction runs the function. If it panics and the workflow recovers, another coroutine releases the hold. Otherwise
-// the workflow task fails before that one starts.
+// runFunction runs the function. If it panics and the workflow recovers, another coroutine releases the hold. If the
+// workflow does not recover, its task fails before that coroutine starts.
 func (s *scope) runFunction(ctx workflow.Context, fn func(workflow.Context) error) error {
 	s.requirePlugin(ctx)
 	inner, onError := ctx, func() {}
@@ -260,7 +262,7 @@ func (s *scope) runFunction(ctx workflow.Context, fn func(workflow.Context) erro
 		inner, onError = s.inside.withCancel(ctx)
 	}
 	defer func() {
-		if cause := recover(); cause != nil { // nil at an eviction
+		if cause := recover(); cause != nil { // nil if the SDK is evicting the workflow from its cache
 			workflow.GoNamed(ctx, "temporal-redis-release", func(ctx workflow.Context) {
 				onError()
 				_ = s.release(ctx)

@@ -6,8 +6,8 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// workflowOutbound sees the activities that a run schedules, before the program's interceptors. All that
-// decides about commands is here. The sender sees the same calls afterwards.
+// workflowOutbound sees the activities that a run schedules, before the program's interceptors. Everything that
+// affects the workflow's commands happens here. The type sender sees the same calls after those interceptors.
 type workflowOutbound struct {
 	interceptor.WorkflowOutboundInterceptorBase
 	in *workflowInbound
@@ -45,7 +45,7 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 	return call.future
 }
 
-// ExecuteLocalActivity is ExecuteActivity without PENDING.
+// ExecuteLocalActivity adds the header to a local activity, and publishes its result. It publishes no PENDING.
 func (o *workflowOutbound) ExecuteLocalActivity(ctx workflow.Context, activityType string, args ...any) workflow.Future {
 	const isLocal = true
 	call := newCall(ctx, o.in, activityType, isLocal)

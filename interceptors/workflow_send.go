@@ -11,7 +11,8 @@ import (
 )
 
 // sender sees the activities of a run after the program's interceptors. It corrects the header, and notes the SDK's
-// future. It must decide nothing about commands: versions up to 0.7 saw only the context of workflowOutbound.
+// future. It must not affect the workflow's commands, or the histories of versions up to 0.7, which had no sender,
+// would not replay.
 type sender struct {
 	interceptor.WorkflowOutboundInterceptorBase
 	run *workflowInbound

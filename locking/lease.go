@@ -149,7 +149,7 @@ func (l *Lease) Renew(ctx context.Context) error {
 	err := l.renew(ctx)
 	answered := err == nil || errors.Is(err, errGone)
 	ended := l.Err()
-	if answered && ended != nil { // a confirmation may have come too late
+	if answered && ended != nil { // Redis may have confirmed the renewal after the lease had ended
 		return fmt.Errorf("locking: renew: %w: %s", ErrNotHeld, ended.Error())
 	}
 	return err

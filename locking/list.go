@@ -82,7 +82,7 @@ type listing struct {
 	mu             sync.Mutex // all servers are queried concurrently
 	locks          map[locklist.Name][]storedLock
 	waiters        map[string]int // by waiterName
-	crowds         map[string]int // what the waiter lists count, by their key
+	crowds         map[string]int // the number of waiting calls in each waiter list, by its key
 	waitersUnknown bool
 }
 
@@ -234,7 +234,7 @@ func (l *listing) addCrowds(ctx context.Context, client redis.UniversalClient, n
 		distinct[name] = true
 	}
 	lists := make(map[string]*redis.StringCmd, len(distinct))
-	_ = readInBatches(ctx, client, distinct, func(pipe redis.Pipeliner, name locklist.Name) { // the lists are advisory
+	_ = readInBatches(ctx, client, distinct, func(pipe redis.Pipeliner, name locklist.Name) { // errors only make the counts less exact
 		key := keysOfName(l.space, name).waiters
 		lists[key] = pipe.Get(ctx, key)
 	})
@@ -306,7 +306,7 @@ func readInBatches(ctx context.Context, client redis.UniversalClient, names lock
 	return nil
 }
 
-// withCommonestToken returns the copies of a lock that have the token of most masters.
+// withCommonestToken returns the copies of a lock that have the token that occurs on the most masters.
 func withCommonestToken(copies []storedLock) []storedLock {
 	var tokens []string
 	for _, stored := range copies {

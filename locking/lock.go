@@ -109,5 +109,5 @@ type refusal struct {
 func (*refusal) Error() string        { return errHeld.Error() }
 func (*refusal) Is(target error) bool { return target == errHeld }
 
-// anyFree returns one of the free permits. It is random, so that processes rarely request the same one.
+// anyFree returns one of the free permits. The choice is random, so that processes rarely request the same one.
 func (r *refusal) anyFree() int { return r.free[rand.N(len(r.free))] }

@@ -57,7 +57,7 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 	}
 	m.repeats = newRepeats(b.closing, m)
 	if one, ok := client.(*redis.Client); ok {
-		changes := m.changes // the client keeps its hooks, and must not keep the master
+		changes := m.changes // the hook captures only the counter, so that the client does not keep the master alive
 		one.AddHook(dialHook(func(net.Conn, error) { changes.Add(1) }))
 		m.oneServer = true
 	}

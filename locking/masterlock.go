@@ -47,7 +47,7 @@ func (l *masterLock) stopRequests() {
 // noteLoss records that the master no longer has the lock.
 func (l *masterLock) noteLoss() {
 	l.granted = nil
-	l.changes.Add(1) // it may have been a replica for a while
+	l.changes.Add(1) // the master may have been a replica meanwhile, so read its INFO again
 }
 
 //go:embed grant.lua
@@ -164,7 +164,7 @@ func parseGrant(reply []string) (*vote, *refusal, error) {
 		taken, errTaken := parsePermits(reply[3:])
 		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2], taken: taken}, nil, errors.Join(errFence, errTaken)
 	case len(reply) >= 3 && reply[0] == "refused":
-		legacyAt, _ := strconv.ParseInt(reply[2], 10, 64) // advisory
+		legacyAt, _ := strconv.ParseInt(reply[2], 10, 64) // only a hint, so an error does not matter
 		free, err := parsePermits(reply[3:])
 		refused := &refusal{free: free, legacyAt: legacyAt}
 		refused.token, refused.holder = parseLock(reply[1])

@@ -55,7 +55,8 @@ func (r *renewer) send(ctx context.Context, deadline time.Time, request renewal)
 		if isOfConnection(err) {
 			return err
 		}
-		// The spare lacks the hooks of an application's client, so only that client can tell that a lease is gone.
+		// The spare lacks the hooks of an application's client, and so may not see the same data. Only the main client can
+		// tell that a lease is gone.
 	}
 
 	err := request(ctx, r.client)

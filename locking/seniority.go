@@ -149,7 +149,7 @@ func (s *seniority) leaveList(m masters, w waiter) {
 	s.blocksUntil = time.Time{}
 }
 
-// isWorthKeeping reports whether the next acquisition would act differently with a zero seniority.
+// isWorthKeeping reports whether the seniority has any state that would affect the next acquisition.
 func (s *seniority) isWorthKeeping() bool { return !s.since.IsZero() || s.isCrowded() }
 
 func (s *seniority) isCrowded() bool { return time.Since(s.crowdedAt) < crowdTTL }

@@ -28,7 +28,8 @@ type follower struct {
 	changed chan struct{} // closed and replaced at each change of failure
 }
 
-// mail is what has happened since the last update, and the state of the channel's subscription.
+// mail collects what has happened since a follower's last update, such as new pub/sub messages, and the state of
+// the channel's subscription.
 type mail struct {
 	messages []*redis.Message
 	mustRead bool    // messages may be missing, or a subscription needs the log

@@ -182,7 +182,8 @@ func (s *State) isLaterAttempt(ev *Event) bool {
 	return !s.Final && ev.Attempt > s.event.Attempt
 }
 
-// applyProgress takes progress unless its attempt is over, as after an outage that has delayed it.
+// applyProgress stores the data of a progress event, unless the event's attempt is over. That happens if an outage has
+// delayed the event.
 func (s *State) applyProgress(ev *Event) {
 	provesAlive := s.isUnknown() && ev.Call == s.event.Call && ev.Attempt == s.event.Attempt && ev.Time.After(s.Since)
 	if s.isLaterAttempt(ev) || provesAlive { // its RUNNING is missing, or was replaced

@@ -298,7 +298,8 @@ func (t *Task) firstTry() int32 {
 	return 1
 }
 
-// fillTries gives each step a try. Steps that come from workflow code or from a status source have none.
+// fillTries sets the attempt number (step.try) of each step that lacks one. Steps that come from workflow code or from
+// a status source have none.
 func fillTries(steps []step) {
 	var before step
 	for i := range steps {

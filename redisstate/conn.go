@@ -118,7 +118,7 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// adopt uses the application's client.
+// adopt makes the Conn use the application's client instead of creating one.
 func (c *Conn) adopt(client redis.UniversalClient) {
 	c.client = client
 	c.endpoint = applicationClient

@@ -64,7 +64,7 @@ func newHarness(t testing.TB, o Options) *harness {
 	h.counters, err = h.plugin.Counters(t.Context())
 	check(t, err)
 
-	if h.ownRedis != nil { // it has no memory limit, and needs no warning
+	if h.ownRedis != nil { // the embedded Redis has no memory limit, which is no reason for a warning
 		publisher, err := h.plugin.Publisher(t.Context())
 		check(t, err)
 		private.Of(publisher).Memory.Stop()

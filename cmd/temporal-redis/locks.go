@@ -172,8 +172,9 @@ func optionalReports(ctx context.Context, plugin *worker.Plugin, only []limits.I
 	return reports
 }
 
-// addReportedWaiters raises Held.Waiters to what workers report. The lock masters see only who waits there at this
-// moment. The reports also have the activities that wait behind those, or were requeued, but no waiters of version 0.4.0.
+// addReportedWaiters raises Held.Waiters to what workers report. The lock masters know only the waiters that block on
+// them at this moment. The reports also have the activities that wait behind those, or were requeued, but no waiters of
+// version 0.4.0.
 func addReportedWaiters(held []locking.Held, reports []limits.Status) {
 	waiters := make(map[limits.ID]int)
 	for _, report := range reports {

@@ -48,7 +48,7 @@ func (i holdInspector) inspect(ctx context.Context, held []locking.Held, reports
 	states, describeErr := i.describeRuns(ctx, runs)
 
 	reader := newWaitReader(i.temporal, events)
-	reader.lacksEvents.Store(len(reports) == 0) // so that an unavailable Redis is not awaited twice
+	reader.lacksEvents.Store(len(reports) == 0) // without reports, Redis is probably unavailable, so do not wait for it again
 	ctx, cancel := context.WithTimeout(ctx, i.timeout)
 	defer cancel()
 	deadlocks, searchErr := findDeadlocks(ctx, reader, held, reports, states)

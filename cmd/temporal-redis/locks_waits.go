@@ -59,7 +59,8 @@ type familyActivities struct {
 }
 
 // waitsOf returns the waits that delay the release of one of the run's holds, or none while its holder is working.
-// Temporal does not record whether a workflow waits for a child. That is assumed only if the hold has no activities.
+// Temporal does not record whether a workflow waits for a child. Such a wait is assumed only if the hold has no
+// activities.
 func (f familyActivities) waitsOf(h locking.Held) (waits []deadlock.Wait) {
 	awaited := slices.DeleteFunc(slices.Clone(f.own), func(a pendingActivity) bool { return !a.isInside(h) })
 	if len(awaited) == 0 && !f.runsCode {

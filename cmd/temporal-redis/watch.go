@@ -114,7 +114,7 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err erro
 
 	warnOfWrongPrefix(ctx, s, env, &w.connection)
 	show := w.display(s)
-	if w.source == nil && !show.IsTable() && isTerminal(s.err) { // a table has it as its footer, and a script does not expect it
+	if w.source == nil && !show.IsTable() && isTerminal(s.err) { // a table shows this notice as its footer, and a script does not expect it
 		_, _ = fmt.Fprintln(s.err, withoutTemporal)
 	}
 	if w.all {

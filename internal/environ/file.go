@@ -91,7 +91,8 @@ func hasPassphrase(pem string) bool {
 	return strings.Contains(pem, "BEGIN ENCRYPTED PRIVATE KEY") || strings.Contains(pem, "Proc-Type: 4,ENCRYPTED")
 }
 
-// maxPasswordFile is several times the size of the access tokens of cloud providers, in bytes.
+// maxPasswordFile is the size of the largest password file that is read. It is several times the size of
+// the access tokens of cloud providers, in bytes.
 const maxPasswordFile = 64 << 10
 
 // ReadPassword is ReadText for a file with one line, which it returns without the white space around it.

@@ -57,7 +57,7 @@ func (b *budget) charge(c charges, now time.Time) {
 // add charges tokens to this process's copy of the budget now, and queues them for the next batch that goes to Redis.
 func (b *budget) add(c charges, now time.Time) {
 	b.charge(c, now)
-	const most = 1e15 // every Lua can parse that
+	const most = 1e15 // small enough for every version of Lua to parse
 	b.unsent.spent = min(max(b.unsent.spent+c.spent, -most), most)
 	b.unsent.expected += c.expected
 }

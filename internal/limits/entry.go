@@ -13,7 +13,7 @@ type entry struct {
 	census  *census   // nil unless the limit has had an override lately
 
 	changed  chan struct{} // nil while nobody listens
-	reported summary       // what the listeners know
+	reported summary       // the state that the listeners have last seen
 }
 
 // summary has the values whose change closes the channel State.Changed. It does not depend on the

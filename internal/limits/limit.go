@@ -85,7 +85,7 @@ type State struct {
 	// Changed is closed when Concurrency, Highest, Reason or Paced may have changed, also by the passing of time.
 	Changed <-chan struct{}
 
-	census *census // nil unless a request with this state can contribute to it
+	census *census // set only if a request with this state counts the higher permits; see View.NoteGrant
 }
 
 // Why describes for people why an activity waits for the limit, as in "waiting for limit anthropic (5 of 5 in use)".

@@ -122,7 +122,7 @@ func (l Lister) scan(ctx context.Context) ([]Permit, error) {
 	return l.Permits(locklist.WithQuery(ctx, query))
 }
 
-// read reads the permits of limits directly. It skips the limits for which the earlier ones leave no room.
+// read reads the permits of limits directly. It skips a limit if its permits would make the read too large.
 func (l Lister) read(ctx context.Context, ids []ID, sizes map[ID]int) (permits []Permit, skipped map[ID]bool, err error) {
 	names := make(locklist.Names)
 	skipped = make(map[ID]bool)

@@ -68,7 +68,8 @@ type override struct {
 	Tokens      setting `json:"tokens,omitzero"`
 	Pause       setting `json:"pause,omitzero"`
 
-	// Holders keep their permits when the concurrency falls, so workers have to know how far to count.
+	// Holders keep their permits when the concurrency falls, so workers need these fields to know the highest
+	// permit that may still be held.
 	HighestBase int     `json:"base,omitempty"` // the highest value in any worker's code when Concurrency was set
 	Peak        setting `json:"peak,omitzero"`  // the highest recent override of the concurrency
 }

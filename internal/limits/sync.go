@@ -174,8 +174,9 @@ func (s *syncer) newRequest() request {
 	return req
 }
 
-// knowsBackoffBeyondCap reports whether Redis' clock was set back before clock.lua could notice that. Any write of the
-// backoffs caps them again. The caller holds the mutex.
+// knowsBackoffBeyondCap reports whether Redis' clock was set back before clock.lua could notice that. The sign is a
+// backoff that ends more than MaxDelay from now. Any write of the backoffs caps them again. The caller holds the
+// mutex.
 func (s *syncer) knowsBackoffBeyondCap(now time.Time) bool {
 	latest := s.redisTime(now.Add(MaxDelay + staleAfter))
 	for _, end := range s.backoffs.entries {

@@ -18,8 +18,9 @@ import (
 const (
 	// syncEvery is the interval at which a View reads Redis while it has names.
 	syncEvery = 200 * time.Millisecond
-	// idleSyncEvery replaces syncEvery once the process has neither got a permit nor had news for idleAfter, because
-	// managed services bill commands. Nothing starts on that older knowledge: each grant is followed by a Sync.
+	// idleSyncEvery replaces syncEvery once the process has neither got a permit nor spent tokens or backed off for
+	// idleAfter, because managed services bill commands. No activity starts on outdated state, because each grant is
+	// followed by a Sync.
 	idleSyncEvery = 400 * time.Millisecond
 	idleAfter     = 2 * time.Second
 	// staleAfter is for how long a View trusts a reply.
@@ -255,7 +256,7 @@ func (v *View) review(now time.Time) (inUse bool) {
 			v.notify(id, e, now)
 			continue
 		}
-		e.wake() // a listener uses the name again
+		e.wake() // so that a listener that still needs the name reads it again
 		delete(v.entries, id)
 		v.reporter.forget(id)
 	}

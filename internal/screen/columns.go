@@ -83,7 +83,7 @@ func ranCell(r taskRow, now time.Time) string {
 	return bounded(clock(ran, r.task.Status), atLeast)
 }
 
-// bounded marks a time of which only a part, or nothing, is known.
+// bounded returns the text of a duration, marked as a lower bound if atLeast is set.
 func bounded(text string, atLeast bool) string {
 	switch {
 	case !atLeast:

@@ -7,8 +7,8 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 )
 
-// tracer starts a span only below another one, or for a call of the program. So background work starts no trace, and
-// needs no mark for that.
+// tracer starts a span only if it has a parent span, or belongs to a call that the program has made (see OfCall). So
+// the plugin's background work never starts a trace.
 type tracer struct{ trace.Tracer }
 
 func (t tracer) Start(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, trace.Span) {
@@ -52,7 +52,8 @@ func OfContinuedWait(ctx context.Context) context.Context {
 // IsContinuedWait reports whether ctx is from OfContinuedWait.
 func IsContinuedWait(ctx context.Context) bool { return ctx.Value(continuedWaitKey{}) != nil }
 
-// Untraced returns a context that gets no spans. It is for what repeats for as long as a wait lasts.
+// Untraced returns a context that gets no spans. Use it for requests that are repeated during a wait, which would
+// otherwise fill the trace.
 func Untraced(ctx context.Context) context.Context {
 	return trace.ContextWithSpan(OfPlugin(ctx), noop.Span{})
 }

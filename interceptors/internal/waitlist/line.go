@@ -13,8 +13,8 @@ const (
 	minDelay = time.Second
 	// maxNear bounds the waiters of one line that stay in the worker.
 	maxNear = 200
-	// lateness is how long an overdue waiter keeps its position. It is also the least time that waking a waiter has
-	// to save.
+	// lateness is how long a requeued waiter keeps its position after it should have returned. A waiter is also woken
+	// early only if that saves at least this much time.
 	lateness = 5 * time.Second
 )
 
@@ -103,8 +103,8 @@ func (l *line) wakeLate(o Options, now time.Time) {
 	}
 }
 
-// probe wakes one waiter if none has been in the worker for a while. Those that are due first may have been canceled,
-// and permits may be idle.
+// probe wakes one requeued waiter if the line has had no waiter in the worker for a while. Otherwise permits could
+// stay idle, because the waiters that are due first may have been canceled.
 func (l *line) probe(now time.Time) {
 	if len(l.present) > 0 || now.Sub(l.emptySince) < lateness {
 		return

@@ -2,7 +2,8 @@
 // config.
 package configctx
 
-// Own is the key of a redisstate.Config whose decoded values belong to one attempt.
+// Own is the context key of the attempt's private copy of its redisstate.Config, whose decoded values no other
+// attempt shares.
 type Own struct{}
 
 // SourceTimeout is the key of the time.Duration for which a read waits for Options.Source. A context deadline would

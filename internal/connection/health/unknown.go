@@ -90,7 +90,7 @@ func (h *unknownReplies) isOutage(ctx context.Context) bool {
 		return false
 	}
 	if status := monitor.Status(); status.State != Up && status.Reason == rediserr.ReasonRefused {
-		return true // a probe could come just after the end of this outage
+		return true // do not probe, because a probe could succeed just after the outage that caused this error
 	}
 
 	err := h.probe(ctx)

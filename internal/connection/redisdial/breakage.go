@@ -113,7 +113,7 @@ func (c *watchedConn) observe(err error) {
 	}
 }
 
-// SyscallConn fails once the connection is retired; see trackedConn.
+// SyscallConn fails once the connection is retired, which makes the pool of go-redis discard the connection.
 func (c *watchedConn) SyscallConn() (syscall.RawConn, error) {
 	if max(c.dialedAt, c.repliedAt.Load()) < c.breakages.cutoff.Load() {
 		return nil, errSuspect

@@ -96,7 +96,7 @@ func (c *rejectableConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// SyscallConn fails after a rejected MULTI; see trackedConn.
+// SyscallConn fails after a rejected MULTI, which makes the pool of go-redis discard the connection.
 func (c *rejectableConn) SyscallConn() (syscall.RawConn, error) {
 	if c.hasUnreadReplies.Load() {
 		return nil, errUnreadReplies

@@ -204,8 +204,8 @@ func markFailed(span trace.Span, err error, outcome string) {
 	span.SetStatus(codes.Error, outcome)
 }
 
-// spanName follows the semantic conventions of OpenTelemetry: "GET" for one command, also in a batch;
-// "PIPELINE GET" for a batch of the same command; "PIPELINE" for a mixed one.
+// spanName returns the name of a span by the semantic conventions of OpenTelemetry: "GET" for one command, also
+// in a batch; "PIPELINE GET" for a batch of the same command; "PIPELINE" for a mixed one.
 func spanName(batch string, cmds []redis.Cmder) string {
 	switch {
 	case len(cmds) == 1:

@@ -124,7 +124,7 @@ func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 func (m *Master) discover(ctx context.Context, s *sentinel) {
 	others := redis.NewMapStringStringSliceCmd(ctx, "sentinel", "sentinels", m.options.Name)
 	if err := s.client.Process(ctx, others); err != nil {
-		return // the known ones will do
+		return // the sentinels that are already known are enough
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -57,7 +57,7 @@ func (c Conditions) Workflow(w *notifier.Summary) *notifier.Summary {
 		shown.QueueWithoutWorker = blocker.Limit.Name
 		return &shown
 	}
-	if w.QueueWithoutWorker == blocker.Limit.Name { // its workers do not poll because they must not
+	if w.QueueWithoutWorker == blocker.Limit.Name { // its workers are not missing; the limit keeps them from polling
 		shown.QueueWithoutWorker = ""
 	}
 	if status := WorkflowStatus(&shown); status == Failing || status == Unknown || status == notifier.StatusPaused {

@@ -27,7 +27,8 @@ func (l *Limit) addBacklog(backlog limits.Backlog) {
 	l.Waiters += backlog.Count
 	l.OldestWait = max(l.OldestWait, backlog.Age)
 	l.Unlimited = limits.PollersWithoutLimit(l.Status, backlog.LastPolls)
-	// Temporal's rate also counts the tasks that then wait in a worker, or are requeued.
+	// Prefer the workers' own count of starts, because Temporal's rate also counts the tasks that then wait in a worker,
+	// or are requeued.
 	allCountStarts := len(l.Workers) > 0 && len(l.Unlimited) == 0
 	if !allCountStarts && !l.IsStopped(time.Now()) {
 		l.StartsPerMinute = cmp.Or(l.StartsPerMinute, backlog.StartsPerMinute) // its rate lags, but needs no report

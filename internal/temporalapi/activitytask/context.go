@@ -118,7 +118,8 @@ func (d *deadlineContext) Err() error {
 	return err
 }
 
-// AfterFunc is called by package context for each context that is derived from this one.
+// AfterFunc registers a function that cancels a derived context. Package context calls it for each context that is
+// derived from this one.
 func (d *deadlineContext) AfterFunc(cancel func()) (stop func() bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

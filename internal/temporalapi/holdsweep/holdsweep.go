@@ -44,7 +44,7 @@ import (
 const (
 	// sweepEvery is the interval at which a worker tries to sweep a name for which activities wait.
 	sweepEvery = 3 * time.Second
-	// askEvery is the interval of the requests about one holder. Younger holds cost none.
+	// askEvery is the interval of the requests about one holder. Holds that are younger than this cause no request.
 	askEvery = 25 * time.Second
 	// grace is the time from the close of a run until its holds are freed, 55 s. The workers of its activities check once
 	// in each round whether the run has closed, so two rounds allow for one request that fails.

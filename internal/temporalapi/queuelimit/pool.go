@@ -89,7 +89,8 @@ func (c *claim) compare(other *claim) int {
 	return cmp.Or(cmp.Compare(c.Priority, other.Priority), c.Scheduled.Compare(other.Scheduled))
 }
 
-// briefWait is how long after its arrival a task that has waited for a lock or limit still has its turn.
+// briefWait is how long after its arrival a task that has waited for a lock or limit still gets a permit ahead of the
+// backlog.
 const briefWait = time.Second
 
 // competesWithBacklog reports whether the task shares the permits and the token budget with polls, instead of going

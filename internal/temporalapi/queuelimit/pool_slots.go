@@ -122,8 +122,8 @@ func (p *Pool) noteIdle(s *slot) {
 	p.wakeSupplier()
 }
 
-// noteArrival ends the slot of a task whose attempt has a permit now, or waits for one. The SDK does not say which
-// slot that is, so any will do that has no lease. A task that was there before its poll comes from a backlog.
+// noteArrival stops tracking the slot of a task whose attempt has a permit now, or waits for one. The SDK does not say
+// which slot that is, so any slot without a lease will do. A task that was there before its poll comes from a backlog.
 func (p *Pool) noteArrival(task Task) {
 	if !task.HadPermit {
 		p.lastPriority = task.Priority

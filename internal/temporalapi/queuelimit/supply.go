@@ -275,10 +275,11 @@ func (s *supplier) finishRequest() {
 
 // isTurnOfBacklog reports whether a poll gets the permit of r before the next claim.
 //
-// The backlog gets certain permits, and all while it seems to have a higher priority. Taking turns at each
-// grant would instead give nearly all the time to the side with the longer activities. But the other permits may be held
-// for hours, or there may be none, so a worker passes over its claims only as often in a row as the limit has permits.
-// A worker with an open poll passes over nobody: if there were a backlog, that poll would have a task.
+// The backlog gets a fixed set of permits (see isBacklogPermit), and all permits while it seems to have a higher
+// priority. Taking turns at each grant would instead give nearly all the time to the side with the longer activities.
+// But the other permits may be held for hours, or there may be none, so a worker passes over its claims only as often
+// in a row as the limit has permits. A worker with an open poll passes over nobody: if there were a backlog, that poll
+// would have a task.
 //
 // The caller holds the mutex.
 func (s *supplier) isTurnOfBacklog(r *request, next *claim) bool {
@@ -286,8 +287,9 @@ func (s *supplier) isTurnOfBacklog(r *request, next *claim) bool {
 	return next.competesWithBacklog() && isForBacklog && s.lacksPoll() && s.passes < r.limit.Concurrency
 }
 
-// isBacklogPermit is true for the permits 1, 3, 5 and 7 of every seven. An urgent task in the backlog waits for one of
-// those. With exactly half of 10 permits and calls of 6 s, it would wait 0.6 s longer than if no task waited in a worker.
+// isBacklogPermit reports whether a permit goes to the backlog first. These are the permits 1, 3, 5 and 7 of every
+// seven. An urgent task in the backlog waits for one of those. With exactly half of 10 permits and calls of 6 s, it
+// would wait 0.6 s longer than if no task waited in a worker.
 func isBacklogPermit(number int) bool { return (number-1)%7%2 == 0 }
 
 // openPoll lets the first poller poll. The poll keeps the permit for the given time without a task. The caller holds the

@@ -8,7 +8,7 @@ import (
 )
 
 // The SDK gives the plugin of a worker no access to the client's failure converter. These functions read its fields,
-// and take all that they do not recognize for a converter that hides texts.
+// and assume that a converter which they do not recognize hides the texts of errors.
 
 // ClientShowsErrors reports whether a client is known to write the texts of errors to history as they are.
 func ClientShowsErrors(c client.Client) bool { return showsErrors(reflect.ValueOf(c)) }

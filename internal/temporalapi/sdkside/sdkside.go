@@ -36,7 +36,8 @@ type inbound struct {
 	run *workflow.Info
 }
 
-// positions has a position for each *workflow.Info whose interceptors are in Init, which has no context to carry it.
+// positions passes the position that First has reserved to Insert, by *workflow.Info, while the run's interceptors are
+// in Init. It is global because Init gets no context.
 var positions sync.Map
 
 type position = interceptor.WorkflowOutboundInterceptorBase

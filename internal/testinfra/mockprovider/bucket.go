@@ -11,7 +11,7 @@ type bucket struct {
 	level      float64
 	refilledAt time.Time // zero before the first call
 	offered    float64   // all refills since the first call
-	spilled    float64   // the part of them that a full bucket lost
+	spilled    float64   // the part of the refills that was lost because the bucket was full
 }
 
 // newBucket returns a full bucket. With a perMinute of 0, it limits nothing.

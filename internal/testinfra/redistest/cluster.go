@@ -155,7 +155,7 @@ func (c *Cluster) Close() { closeAll(c.nodes) }
 // password.
 func (c *Cluster) URL() string { return c.URLFor("", c.settings.password) }
 
-// URLFor is URL for another user.
+// URLFor returns the cluster's URL with the credentials of another user.
 func (c *Cluster) URLFor(user, password string) string {
 	return c.settings.url(user, password, url.URL{Scheme: "+cluster", Host: addresses(c.nodes)})
 }

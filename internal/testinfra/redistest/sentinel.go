@@ -130,7 +130,7 @@ func (s *Sentinel) Certificates() *Certificates { return s.settings.certificates
 // password. It does not contain the sentinels' password.
 func (s *Sentinel) URL() string { return s.URLFor("", s.settings.password) }
 
-// URLFor is URL for another user.
+// URLFor returns the deployment's URL with the credentials of another user.
 func (s *Sentinel) URLFor(user, password string) string {
 	return s.settings.url(user, password, url.URL{Scheme: "+sentinel", Host: addresses(s.sentinels), Path: "/" + SentinelMaster + "/0"})
 }

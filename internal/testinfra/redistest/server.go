@@ -212,7 +212,7 @@ func (s *Server) Certificates() *Certificates { return s.settings.certificates }
 // URL returns a redis:// or rediss:// URL for the default user, with its password.
 func (s *Server) URL() string { return s.URLFor("", s.settings.password) }
 
-// URLFor is URL for another user.
+// URLFor returns the server's URL with the credentials of another user.
 func (s *Server) URLFor(user, password string) string {
 	return s.settings.url(user, password, url.URL{Host: s.Addr(), Path: "/0"})
 }

@@ -210,7 +210,7 @@ func (w *writer) rearrange(first int, members []member) {
 // appendSorted appends out[start:end] to text, with the members of its unsorted objects in order.
 func (w *writer) appendSorted(text []byte, start, end int) []byte {
 	for {
-		// An object whose members begin exactly at start surrounds this range.
+		// Search from start+1, because an object whose members begin exactly at start encloses this range.
 		next, _ := slices.BinarySearchFunc(w.unsorted, start+1, func(o unsortedObject, at int) int { return o.start - at })
 		if next == len(w.unsorted) || w.unsorted[next].start >= end {
 			return append(text, w.out[start:end]...)
