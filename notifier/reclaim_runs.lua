@@ -1,6 +1,7 @@
 -- Functions on the runs of a log. reclaim_inspect.lua and reclaim_prune.lua include this file.
 
--- Returns Event.RunCreated of a status as a text that sorts by time, or nil. What follows "time" is the user's data.
+-- Returns Event.RunCreated of a status as a text that sorts by time, or nil. A match after the field "time" is ignored,
+-- because that part of the body contains the user's data.
 local function created_of(body)
 	local at = string.find(body, '"run_created":"', 1, true)
 	if at and at < (string.find(body, '"time":"', 1, true) or 0) then
@@ -8,9 +9,11 @@ local function created_of(body)
 	end
 end
 
--- Returns the runs as {id, began}, the last to arrive first. began is the id of the run's first event, and fields are those
--- of the hash details. Also returns the newest run, and how many of the runs must stay so that the keep newest are
--- among them. runOrder has the same rules.
+-- Lists the runs of a log by the same rules as runOrder. fields are the field names of the details hash, and keep is the
+-- number of newest runs to keep. It returns three values:
+--   the runs as {id, began}, sorted by began in descending order, where began is the id of the run's first event;
+--   the newest run by creation time;
+--   how many runs at the start of the list must stay so that all runs to keep are among them.
 local function list_runs(details, fields, keep)
 	local runs, status_fields = {}, {}
 	for _, field in ipairs(fields) do
@@ -22,7 +25,7 @@ local function list_runs(details, fields, keep)
 	end
 	table.sort(runs, function(a, b) return a.began > b.began end)
 
-	local latest, newest = '', {} -- the keep newest so far, the newest first
+	local latest, newest = '', {} -- newest lists the runs to keep so far, the newest first
 	for i = #runs, 1, -1 do
 		local field = #runs > 1 and status_fields[runs[i].id]
 		local created = field and created_of(redis.call('HGET', details, field)) or latest

@@ -28,7 +28,7 @@ func Run(ctx context.Context, address string, work func(client.Client, *temporal
 	traces := sdktrace.NewTracerProvider(sdktrace.WithBatcher(exporter))
 	defer func() { err = errors.Join(err, traces.Shutdown(context.WithoutCancel(ctx))) }()
 
-	// One registry gets the metrics of the plugin and those of Temporal's SDK.
+	// One registry gets the metrics of both the plugin and Temporal's SDK.
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	reader, err := otelprometheus.New(otelprometheus.WithRegisterer(registry))

@@ -1,4 +1,4 @@
--- Stores the report of a process. It expires by Redis' clock, as does what outlives it. TTLs are in ms.
+-- Stores the report of a process. The report and the entries of both sets expire by Redis' clock. TTLs are in ms.
 --
 -- KEYS: the report, the set of processes that report, and the set of known limits.
 -- ARGV: the process, its report and that report's TTL, and then each known limit with its TTL.

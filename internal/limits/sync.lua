@@ -1,8 +1,9 @@
--- Stores the backoffs and spent tokens of one process, and returns what it has to know.
+-- Stores the backoffs and spent tokens of one process, and returns the current overrides, backoffs and budgets.
 --
--- KEYS: those of clock.lua, the number of the process's last batch, and for each of its queues the budget, the rate and
--- the latest time of the clock.
--- ARGV: see below, and for each queue the tokens per minute, and the tokens that the batch has spent and expects.
+-- KEYS: the three keys of clock.lua, the number of the process's last batch, and for each of its queues the budget,
+--       the rate and the latest time of the clock.
+-- ARGV: the seven values that are named below, and then for each queue the tokens per minute, the tokens that the batch
+--       has spent, and the tokens that it expects to spend.
 -- Reply: the clock, the overrides, the backoffs, and for each queue the reply of syncBudget. Times are in µs.
 local sentKey = KEYS[4]
 local knownOverrides, knownBackoffs, newVersion = ARGV[1], ARGV[2], ARGV[3]
@@ -25,7 +26,7 @@ local function lengthenBackoffs()
 	redis.call('SET', backoffsKey, newVersion .. cjson.encode(ends), 'PX', text(maxDelay / 1000))
 end
 
--- Returns '=' if the process has this version.
+-- Returns the value of key, or '=' if the value still has the version that the process knows.
 local function unlessKnown(key, version)
 	if read('GETRANGE', key, 0, versionLen - 1) == version then
 		return '='
@@ -37,7 +38,8 @@ local function within(lowest, time, highest)
 	return math.min(math.max(time, lowest), highest)
 end
 
--- Returns the rate of a budget, when it is out of debt at that rate, and when it admits the next task.
+-- Charges the spent tokens to a budget. Returns the budget's rate, the time at which its debt is paid off, and the time
+-- at which it admits the next task.
 local function syncBudget(budgetKey, rateKey, budgetClockKey, rate, spent, expected, knowsOverrides)
 	local storedPaidAt = tonumber(read('GET', budgetKey)) or 0
 	local storedRate, storedPullAt = string.match(read('GET', rateKey), '^([1-9]%d*) (%d+)$')
@@ -45,7 +47,8 @@ local function syncBudget(budgetKey, rateKey, budgetClockKey, rate, spent, expec
 	if not knowsOverrides then -- the process's rate may be outdated
 		rate = storedRate or rate
 	end
-	local by = rate > 0 and setBackSince(budgetClockKey) or 0 -- each budget has its own, because a process knows only its queues
+	-- Each budget has its own clock key, because a process can only correct the budgets of its own queues.
+	local by = rate > 0 and setBackSince(budgetClockKey) or 0
 	local paidAt, pullAt = within(now - burst, storedPaidAt - by, now + maxDelay), within(0, storedPullAt - by, now + burst)
 	if rate == 0 then
 		return rate, paidAt, pullAt
