@@ -33,7 +33,8 @@ const PluginMisuse = "PluginMisuse"
 // misuse returns a non-retryable error, which activities may return unchanged. Its message has the text of err, because
 // status events show only the message.
 func misuse(op string, err error) error {
-	cause := struct{ briefError }{briefError{err}} // the SDK would print the name of a named type, and call it retryable
+	// The cause has an unnamed type, because the SDK would print a type's name and describe the cause as retryable.
+	cause := struct{ briefError }{briefError{err}}
 	return temporal.NewNonRetryableApplicationError(fmt.Sprintf("activities: %s: %v", op, err), PluginMisuse, cause)
 }
 

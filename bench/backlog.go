@@ -140,7 +140,8 @@ func (p backlogPlan) runRound(ctx context.Context, f *fleets, ourQueue, theirQue
 		return round, sleep(ctx, p.round)
 	}
 	for began := time.Now(); time.Since(began) < p.round; {
-		if err := sleep(ctx, rand.N(p.each/2)); err != nil { // or each would arrive just after a permit was handed over
+		// Without a random delay, each urgent workflow would arrive just after a permit was handed over.
+		if err := sleep(ctx, rand.N(p.each/2)); err != nil {
 			return round, err
 		}
 		var both errgroup.Group
@@ -189,7 +190,9 @@ func (s *backlogSide) call(ctx context.Context) error {
 	s.mu.Lock()
 	s.addRunning(1)
 	s.started++
-	share := min(s.started, backlogLimit) // the first ones are shorter, so that the permits do not turn over together
+	// The first activities are shorter by varying amounts, so that the permits are not all released at the same
+	// moment.
+	share := min(s.started, backlogLimit)
 	s.mu.Unlock()
 
 	err := sleep(ctx, s.each*time.Duration(share)/backlogLimit)

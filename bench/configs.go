@@ -59,7 +59,7 @@ func configRows() []harness.Row {
 // configs compares typed reads or writes of our store with the same operations of another library.
 type configs struct {
 	plan    harness.Plan
-	reads   bool // or else writes
+	reads   bool // the row measures reads; if false, it measures writes
 	options redisstate.Options
 	server  []redistest.Option
 	peer    func(ctx context.Context, env *harness.Env, client *redis.Client, configs []*taskconfig.Config) (harness.Op, error)
@@ -98,8 +98,8 @@ func (c configs) run(ctx context.Context, env *harness.Env) (harness.Outcome, er
 	return c.outcome(rounds), nil
 }
 
-// generate returns so many configs that each write is of a new one, and that reads from Redis repeat none
-// within a round.
+// generate returns enough configs that each write saves a new config, and no config is read from Redis
+// twice in a round.
 func (c configs) generate(env *harness.Env) []*taskconfig.Config {
 	const maxContents = 1200 // further configs differ from these only in their ids
 	n := c.plan.Operations(env)

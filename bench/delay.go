@@ -96,7 +96,7 @@ func (s side) eventDelays(ctx context.Context, name string, workflows int, input
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}
-	return slices.Concat(delays...), s.flush(ctx) // so that the next ones find the publisher idle
+	return slices.Concat(delays...), s.flush(ctx) // the flush leaves the publisher idle for the next samples
 }
 
 // watch runs one workflow, and returns the age of each of its events when it arrived.

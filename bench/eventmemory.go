@@ -84,5 +84,5 @@ func bytesOnce(ctx context.Context, client *redis.Client, log keys.Events, ready
 	for _, key := range log.All() {
 		bytes += float64(client.MemoryUsage(ctx, key, allElements).Val())
 	}
-	return bytes, client.Get(ctx, log.Seq).Err() // a deleted log is no result
+	return bytes, client.Get(ctx, log.Seq).Err() // fails if the log was deleted, which would make the size wrong
 }

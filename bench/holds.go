@@ -154,7 +154,7 @@ func (c *contest) contend(ctx workflow.Context, lock string) error {
 }
 
 // semaphore grants its lock n times, in the order of the requests. It has no timeout for holders that never release,
-// which would cost it a timer each.
+// because that would cost it a timer for each grant.
 func semaphore(ctx workflow.Context, n int) error {
 	for range n {
 		var contender string

@@ -67,7 +67,9 @@ func runMigrate(ctx context.Context, env *harness.Env) (harness.Outcome, error) 
 // perSecond measures how fast write writes this number of configs to a new server.
 func perSecond(ctx context.Context, env *harness.Env, configs int, write func(client *redis.Client, url string) error) (rate float64, err error) {
 	err = env.Scope(func(env *harness.Env) error {
-		server, client, err := env.Redis(ctx, 1, redistest.WithConfig("maxmemory", "4gb")) // with a limit, the command checks the room
+		// Redis gets a memory limit, so that the measurement includes the command's check that the copy
+		// fits.
+		server, client, err := env.Redis(ctx, 1, redistest.WithConfig("maxmemory", "4gb"))
 		if err != nil {
 			return err
 		}

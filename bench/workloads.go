@@ -144,7 +144,8 @@ func (t *trial) startFleet(ctx context.Context, f *fleets, redisURL string) (err
 		}
 	}
 	if t.HasSickWorker {
-		err = f.env.Scope(func(brief *harness.Env) error { // its Redis stops at the end of this function
+		// The sick worker gets a separate Redis, which stops at the end of this scope.
+		err = f.env.Scope(func(brief *harness.Env) error {
 			lost, _, err := brief.Redis(ctx, 1)
 			if err != nil {
 				return err

@@ -39,7 +39,7 @@ func (e *compozyError) Error() string        { return e.text }
 func (e *compozyError) Unwrap() []error      { return e.wrapped }
 func (e *compozyError) Is(target error) bool { return target.Error() == e.text }
 
-// failed adds what the adapter did to a store error.
+// failed wraps an error of the store with the name of the adapter's operation.
 func failed(what, id string, err error) error {
 	if err == nil {
 		return nil

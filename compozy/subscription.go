@@ -103,7 +103,7 @@ func (s *subscription[M, X]) awaitConfirmation(states <-chan error) error {
 // message: it runs on the connection that all subscribers share, and must not block.
 func (s *subscription[M, X]) queuePlain(received *redis.Message) {
 	if strings.HasPrefix(received.Channel, workflowChannel) {
-		return // the event logs have those
+		return // messages of workflow channels are delivered from the event logs instead
 	}
 	m := Message{Channel: received.Channel, Payload: []byte(received.Payload), Time: time.Now()}
 	for {

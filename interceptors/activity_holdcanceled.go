@@ -50,7 +50,7 @@ func (w *waiter) awaitCanceled(ctx context.Context) (any, error) {
 	go func() {
 		select {
 		case <-stopping:
-			cancel(errStopping) // another worker continues
+			cancel(errStopping) // the retry continues the wait on another worker
 		case <-ctx.Done():
 		}
 	}()

@@ -225,7 +225,8 @@ func (k *holdKeeper) sweep(ctx context.Context, why blocker) {
 		return
 	}
 	target := holdsweep.Target{Name: why.id.Name, Permits: max(why.state.Concurrency, why.state.Highest)}
-	if why.state.Highest <= why.state.Concurrency { // otherwise the waiter knows only the holders of the lower permits
+	// After a limit was lowered, the waiter sees only the holders of the lower permits, and so may not know the oldest.
+	if why.state.Highest <= why.state.Concurrency {
 		target.Oldest = why.waiting.Since
 	}
 	if !k.worker.sweeper.IsDue(target) {

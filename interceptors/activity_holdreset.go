@@ -73,6 +73,7 @@ func (w *waiter) regainPermit(ctx context.Context, wait *turnWait, ref holdRef) 
 	if err := permits.acquire(ctx, wait.giveUp); err != nil {
 		return err
 	}
-	_, err := w.holds.keepAs(ctx, ref, permits.leases()[0]) // frees a permit that another has got at the same moment
+	// If another activity of the run has got a permit for this hold at the same moment, keepAs frees that permit.
+	_, err := w.holds.keepAs(ctx, ref, permits.leases()[0])
 	return err
 }

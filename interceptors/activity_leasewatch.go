@@ -79,6 +79,6 @@ func (l leaseWatch) releaseAfter(running context.Context, d time.Duration) {
 	}
 	l.permit.Release()
 	for _, lease := range l.leases {
-		_ = lease.Release(running) // the result is late, and not used
+		_ = lease.Release(running) // the error is irrelevant, because Temporal has already given up on the attempt
 	}
 }

@@ -111,8 +111,9 @@ func (l *locker) acquirePermits(ctx context.Context, giveUp time.Time) error {
 
 var errFull = errors.New("no permit is free")
 
-// tieBreak is how long the holder of a permit waits for one of a limit with a later name. Two attempts that each
-// hold what the other needs would otherwise both release it and retry forever.
+// tieBreak is how long an attempt that holds a permit of one limit waits for a second limit whose name sorts later. For
+// a name that sorts earlier, it does not wait. Without this difference, two attempts that each hold what the other
+// needs would both release their permits and retry forever.
 const tieBreak = 100 * time.Millisecond
 
 // takeOtherPermits takes a permit of each limit other than held. It returns errFull with the first limit that has no
@@ -166,7 +167,7 @@ func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time
 				continue
 			}
 			ticket.Block(blocker{id: idOf(name), state: state}, state.Concurrency)
-		} else if l.redisIsUnavailable() { // otherwise the waiters would find that out one after the other
+		} else if l.redisIsUnavailable() { // without this check, each waiter in line would need its own failed request
 			return errUnavailable
 		}
 
@@ -377,8 +378,8 @@ func (l *locker) hasWaiters() bool {
 	return slices.ContainsFunc(l.held, func(g grant) bool { return l.lines.Backlog(g.name) > 0 })
 }
 
-// releaseAfterCode releases everything, and returns an error if another activity may have held a part of it meanwhile.
-// With mayRegain, it takes a lost lease again to find that out.
+// releaseAfterCode releases all locks and permits, and returns an error if another activity may have held one of them
+// while the code ran. With mayRegain, it takes a lost lease again to find that out.
 func (l *locker) releaseAfterCode(ctx context.Context, mayRegain bool) (loss error) {
 	held := l.held
 	l.held = nil

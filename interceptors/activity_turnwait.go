@@ -73,7 +73,9 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 // takePermitWithLocks waits for a permit of the task queue while the attempt holds its locks. It fails with
 // errMissedTurn if the locks would be idle for long.
 func (t *turnWait) takePermitWithLocks(ctx context.Context) error {
-	if t.queue.blocker().hasLongDebt() { // before the first check of claim, because many waiters can get the lock in one debt
+	// Check the token debt now, and not only during the wait below. Otherwise many waiters in a row would each keep the
+	// lock idle until their first check.
+	if t.queue.blocker().hasLongDebt() {
 		return errMissedTurn
 	}
 	since := time.Now()
@@ -154,7 +156,7 @@ func (t *turnWait) startOrContinue(ctx context.Context, why blocker) error {
 	if t.redisIsUnavailable() && (t.waitsInWorker() || why.state.Reason == limits.Unavailable) {
 		return errUnavailable
 	}
-	if why.id == t.failedName { // a request for it has worked since
+	if why.id == t.failedName { // a request for the name that had failed has now worked, so reset the count of failures
 		t.unknown = rediserr.UnknownRetries{}
 		t.failedName = limits.ID{}
 	}

@@ -105,7 +105,9 @@ func (h callHeader) forOlderWorkers() callHeader {
 	if !h.CanceledSince.IsZero() {
 		h.Policy.Lock, h.Policy.LockKey = On, reservedAwaitKey
 	}
-	if h.Hold != nil { // an older worker may have a dynamic activity. The call has no policy to save.
+	// The reserved key makes an older worker reject this step, even if that worker has a dynamic activity. A step of a
+	// hold has no policy that this could overwrite.
+	if h.Hold != nil {
 		h.Policy.Lock, h.Policy.LockKey = On, reservedHoldKey
 	}
 	if h.Holds != nil {

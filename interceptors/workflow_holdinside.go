@@ -115,7 +115,8 @@ func (in *inside) add(ctx workflow.Context, started *step) {
 	in.noteUnread(started)
 }
 
-// minFanOut is the number of open activities from which a new one no longer looks at all the others.
+// minFanOut is the number of open activities from which a new activity no longer checks the futures of all the others.
+// Those checks would make a large fan-out take quadratic time.
 const minFanOut = 64
 
 // mustReadBefore reports whether the futures of canceled activities have to be read before this step starts. Earlier
@@ -166,7 +167,7 @@ func (s *scope) startChild(ctx workflow.Context, start func(workflow.Context) wo
 	child := &abandonedChild{future: future, follows: ctx}
 	for ; s != nil; s = s.outer {
 		open := s.inside.abandoned
-		if len(open) == cap(open) { // so that a fan-out takes linear time
+		if len(open) == cap(open) { // prune only when the slice is full, so that a fan-out takes linear time
 			open = slices.DeleteFunc(open, func(c *abandonedChild) bool { return c.future.IsReady() })
 		}
 		s.inside.abandoned = append(open, child)

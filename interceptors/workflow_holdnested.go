@@ -35,8 +35,10 @@ func (n *nestedHolds) areAwaited(ctx workflow.Context, run *workflowInbound) boo
 	return run.awaitsNested
 }
 
-// await waits until the holds are released, or one starts a step, for which the caller has to wait. After cancelGrace
-// it gives up on those that are blocked. A worker of 0.7 ignores the version's marker, but rejects the timer.
+// await waits until the nested holds are released, or until one of them starts a step, for which the caller then has
+// to wait. After cancelGrace, it gives up on nested holds that are still blocked.
+//
+// A worker of 0.7 cannot replay a history with this timer, although it ignores the version marker.
 func (n *nestedHolds) await(ctx workflow.Context, run *workflowInbound) {
 	ctx, stopTimer := workflow.NewDisconnectedContext(ctx)
 	timer := workflow.NewTimer(ctx, cancelGrace)

@@ -245,7 +245,7 @@ func (s *scope) acquire(ctx workflow.Context) error {
 	err := workflow.ExecuteActivity(own, hold.AcquireActivity).Get(own, &granted)
 	stopWaiting()
 	if err == nil {
-		s.ref = granted // with the name in history, which a deploy may have changed in the code
+		s.ref = granted // use the name from history, because a deploy may have changed the name in the code
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -38,7 +38,8 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 		hidesEnd := call.given.Holds.IsBounded && !inTestEnvironment(ctx) // a test environment closes an activity when it is canceled
 		around.track(ctx, &step{future: call.future, call: call, hidesEnd: hidesEnd, scheduled: workflow.Now(ctx)})
 	}
-	if call.isSent || (call.isSelectable() && call.future.IsReady()) { // otherwise an interceptor has delayed it
+	// If an interceptor has delayed the call, it is not PENDING yet.
+	if call.isSent || (call.isSelectable() && call.future.IsReady()) {
 		call.publishPending(ctx)
 	}
 	o.in.results.observe(ctx, call)

@@ -33,7 +33,8 @@ func (w *testWaiter) untilWoken(ctx workflow.Context) workflow.Context {
 // sleep waits until the next attempt: the first waiter of a line sleeps for delay, and the others until they are
 // first. wakeable is from untilWoken.
 func (w *testWaiter) sleep(ctx, wakeable workflow.Context, delay time.Duration) error {
-	// Timers take real time too. The long ones matter only if the workflow of the first waiter closes.
+	// Each timer costs real time in a test, so a waiter that is not first in line sleeps for long, and relies on being
+	// woken. Its timer matters only if the workflow of the first waiter closes.
 	for long := max(delay, time.Hour); !w.isFirst() && ctx.Err() == nil; long *= 2 {
 		if workflow.Sleep(wakeable, long) != nil {
 			return ctx.Err()

@@ -68,7 +68,7 @@ type claim struct {
 	search search
 }
 
-// search asks a master to return free permits if the requested one is taken. The zero value does not.
+// search asks a master to return free permits if the requested one is taken. The zero value asks for no search.
 type search struct {
 	permits   int    // the size of the limit
 	highest   int    // see WithHighestPlace

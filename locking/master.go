@@ -183,7 +183,7 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	permit = int(pop.Val().Score)
 	if permit > max(w.permits, w.highest) { // other processes use a higher limit
 		m.sendWakeUp(w.keys.queue, permit)
-		return 0, errCannotBlock // it would get the same wake-up again
+		return 0, errCannotBlock // if the waiter blocked again, it would get the same wake-up back
 	}
 	if list, found := moreUrgentList(lists.Val(), w); found && m.offerWakeUp(ctx, keys.ListQueue(w.keys.queue, list), permit) {
 		w.passes.Add(1)

@@ -217,7 +217,7 @@ func (l *masterLock) extendHistory(ctx context.Context, client redis.UniversalCl
 	_, _ = pipe.Exec(ctx)                        // the lease is valid even if this fails
 }
 
-// A release on one master either wakes a waiter or does not.
+// These constants name the values of a release's argument wake, which says whether the release wakes a waiter.
 const (
 	withWakeUp    = true
 	withoutWakeUp = false

@@ -30,7 +30,7 @@ func queryProcess(ctx context.Context, server redis.UniversalClient) (*process, 
 	now := pipe.Time(ctx)
 	_, _ = rediserr.Settle(pipe.Exec(ctx)) // the user may lack the permission for INFO
 	if now.Err() != nil {
-		return nil, rediserr.AsOutage(now.Err()) // TIME has no value that could be at fault
+		return nil, rediserr.AsOutage(now.Err()) // TIME takes no key, so its error must concern the whole server
 	}
 
 	p := &process{id: info.Item("Replication", "master_replid"), clock: uint64(now.Val().UnixMicro()), at: systemClock()}

@@ -38,8 +38,9 @@ const (
 	maxUnordered = 10
 	// longWait is the wait after which a process checks in at the waiter list. Shorter waits cost no command.
 	longWait = time.Second
-	// crowdTTL is how long a process checks in from the start of each wait, after it has seen many others wait for long.
-	// Otherwise it would overtake the sleepers during the first longWait.
+	// crowdTTL is how long a process remembers that many other processes have waited for long. During that time, it
+	// checks in at the waiter list from the start of each wait. Otherwise it would overtake the sleeping processes during
+	// the first longWait.
 	crowdTTL = 3 * time.Second
 	// legacyTTL is how long a process ignores the list after a grant to a version before 0.9.0. Those versions always
 	// block, and would get most wake-ups.

@@ -179,8 +179,8 @@ func callSource[T any](ctx context.Context, method func(context.Context, string)
 	return method(ctx, workflowID)
 }
 
-// reconcile corrects the state of a task from the source by the last one that was published, where Temporal knows less
-// than the worker. inOutage means that the log cannot be read.
+// reconcile corrects a task's state from the status source with the task's last published status, in the cases where
+// Temporal knows less than the worker. inOutage means that the log cannot be read.
 func reconcile(ev, published Event, inOutage bool) Event {
 	isUnreported := ev.Status == StatusRunning && published.Status.Valid() && ev.Attempt > published.Attempt && !published.Final
 	outageIsOver := ev.Status == StatusPaused && ev.Reason == reason.Redis && !inOutage

@@ -40,7 +40,7 @@ type All struct {
 	begun    chan struct{}  // closed after the first listing
 	running  sync.WaitGroup // one goroutine for each open subscription to a workflow id, and the patternWatch
 	busy     atomic.Int64   // how many of these read their first events, or wait for the consumer
-	maxBusy  int64          // the constant of that name; tests lower it
+	maxBusy  int64          // the constant maxBusy, except in tests, which lower it
 
 	// Only the goroutine of run uses these.
 	listed    time.Time            // when the last listing began

@@ -20,7 +20,8 @@ type patternWatch struct {
 	reject       sync.Once
 }
 
-// run returns when the follower ends.
+// run subscribes to the channels of all workflows by pattern, and polls instead if Redis rejects that subscription. It
+// returns when the follower ends.
 func (w *patternWatch) run() {
 	pattern := w.hub.log.space.ChannelPattern()
 	unsubscribe := w.hub.patterns.Subscribe(pattern, bus.Listener{State: w.noteState, Message: w.ids.postMessage})

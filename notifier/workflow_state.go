@@ -19,8 +19,8 @@ type State struct {
 	// Progress is the last progress of the present attempt, or nil.
 	Progress *Progress
 
-	event     *Event // the current one; nil before the first
-	published *Event // the last current one that did not come from a status source; may be nil
+	event     *Event // the event of the current status; nil before the first event
+	published *Event // the last value of event that did not come from a status source; may be nil
 }
 
 // Event returns the event that is current, with all its fields, or the zero Event if there was none.
@@ -186,7 +186,7 @@ func (s *State) isLaterAttempt(ev *Event) bool {
 // delayed the event.
 func (s *State) applyProgress(ev *Event) {
 	provesAlive := s.isUnknown() && ev.Call == s.event.Call && ev.Attempt == s.event.Attempt && ev.Time.After(s.Since)
-	if s.isLaterAttempt(ev) || provesAlive { // its RUNNING is missing, or was replaced
+	if s.isLaterAttempt(ev) || provesAlive { // progress shows that the attempt runs, although the state does not say RUNNING
 		s.applyStatus(runningOf(ev))
 	}
 	ofEarlierCall := ev.Call < s.event.Call

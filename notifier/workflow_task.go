@@ -318,8 +318,8 @@ func fillTries(steps []step) {
 	}
 }
 
-// orderTimes makes no step later than the next one. Clocks differ, and an attempt that Temporal has given up may end
-// after the next one began.
+// orderTimes adjusts the times of the steps so that they ascend. Clocks differ, and an attempt that Temporal has given
+// up may end after the next one began.
 func orderTimes(steps []step) {
 	for i := len(steps) - 2; i >= 0; i-- {
 		if steps[i].time.After(steps[i+1].time) {
@@ -362,7 +362,8 @@ func (s step) endsCall(next *step) bool {
 	return s.status.Terminal()
 }
 
-// giveUp ends an attempt that another one has followed. Unless it has failed, Temporal did not get its result in time.
+// giveUp marks an attempt as ended because a later attempt has started. If the attempt has not failed, Temporal must
+// have missed its result.
 func (a *Attempt) giveUp() {
 	if !a.Status.Failure() && a.Status != StatusCanceled {
 		a.Status = StatusTimedOut

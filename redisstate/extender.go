@@ -117,7 +117,7 @@ func (e *ttlExtender) extendDue() {
 // does not count, because a workflow may read a config just before deleting it. The configs are not written back: they may
 // have been deleted on purpose.
 func (e *ttlExtender) reportMissing(due map[Key]*cachedConfig, found []header) int {
-	if e.settings.Source != nil { // the next process restores them
+	if e.settings.Source != nil { // the next process that reads a missing config restores it from the Source
 		return 0
 	}
 	exists := make(map[Key]bool, len(found))

@@ -50,7 +50,7 @@ func (x *workflowIndex) add(ctx context.Context, p redis.Pipeliner, workflow str
 	} else {
 		index = x.space.WorkflowPreviousIndex(workflow)
 		member = string(at.Digest) + " " + at.ID
-		trim = true // such writes are rare
+		trim = true // previous versions are rarely written, so each write can afford a trim
 	}
 
 	if trim {

@@ -62,7 +62,7 @@ func limitError(err error) error {
 	return err
 }
 
-// invalidLimitError is an ErrInvalidOptions that keeps its own text.
+// invalidLimitError is an ErrInvalidOptions whose text is not prefixed with the text of ErrInvalidOptions.
 type invalidLimitError struct{ error }
 
 func (invalidLimitError) Is(target error) bool { return target == ErrInvalidOptions }

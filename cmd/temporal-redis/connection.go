@@ -124,7 +124,7 @@ func (c *connection) usePlugin(ctx context.Context, s streams, env lookup, do pl
 	if err != nil {
 		return err
 	}
-	defer func() { _ = plugin.Close(context.WithoutCancel(ctx)) }() // it has no events to send
+	defer func() { _ = plugin.Close(context.WithoutCancel(ctx)) }() // this plugin publishes nothing, so no event can be lost
 
 	err = do(ctx, plugin)
 	timedOut := err != nil && rediserr.Classify(ctx, err) == rediserr.Canceled

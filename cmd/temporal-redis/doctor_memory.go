@@ -57,7 +57,8 @@ func checkMemory(ctx context.Context, d *doctorCommand, client redis.UniversalCl
 	err := eachMaster(ctx, client, func(ctx context.Context, master *redis.Client) {
 		server := serverName("configs", report, master.Options().Addr)
 		bytes, err := estimateMemory(ctx, master, space)
-		if err != nil { // workers need none of its commands but SCAN, which checkCommands tries
+		// This is no failure. Of the commands for the estimate, workers need only SCAN, which checkCommands tests.
+		if err != nil {
 			d.add(statusOK, server, "keys", "not estimated: %s", rediserr.Text(err))
 		} else if len(bytes) > 0 {
 			d.add(statusOK, server, "keys", "%s", describeMemory(bytes))
@@ -111,7 +112,8 @@ func estimateMemory(ctx context.Context, master *redis.Client, space keys.Space)
 		bytes[space.KindOf(name)] += scaled
 		measured += scaled
 	}
-	if hasUnmeasured { // the workers' user may not touch others' keys, so those are what is left
+	// The Redis user may be denied the keys of other programs. So attribute all unmeasured memory to other programs.
+	if hasUnmeasured {
 		dataset, _ := strconv.ParseFloat(info.Item("Memory", "used_memory_dataset"), 64)
 		bytes[keys.KindOthers] += max(dataset-measured, 0)
 	}

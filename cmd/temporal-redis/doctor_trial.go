@@ -58,7 +58,7 @@ func try(ctx context.Context, d *doctorCommand, server, check string, part func(
 	return true
 }
 
-// cleanUp adds the error of remove to *err, unless that has one. It runs remove even if ctx is done.
+// cleanUp adds the error of remove to *err, unless *err is already set. It runs remove even if ctx is done.
 func cleanUp(ctx context.Context, err *error, remove func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()

@@ -34,7 +34,7 @@ func checkQueueLimit(ctx context.Context, d *doctorCommand, env lookup) {
 			return l.Kind == worker.QueueLimit && l.Name == d.queue && len(l.Workers) > 0
 		}
 		reported, err := readLimitReports(ctx, plugin, idsOf(d.queue)...)
-		if !slices.ContainsFunc(reported, isOfQueue) { // then the lock masters need not be scanned
+		if !slices.ContainsFunc(reported, isOfQueue) { // the queue has no limit, so skip the slow scan of the lock masters
 			return err
 		}
 		all, err := plugin.Limits(limits.WithOnly(ctx, limits.ID{Kind: limits.Queue, Name: d.queue}))

@@ -327,7 +327,7 @@ func (c *changeCommand) applyAll(ctx context.Context, plugin *worker.Plugin, tar
 func (c *changeCommand) report(s streams, changes []string, namespace string) {
 	out := s.out
 	if c.asJSON {
-		out = s.err // the output stays one array
+		out = s.err // standard output must contain only the JSON array
 	}
 	for _, change := range changes {
 		_ = writeText(out, change+" in the namespace "+quoted(namespace)) // the change is stored all the same

@@ -86,7 +86,7 @@ func (c *locksCommand) run(ctx context.Context, s streams, env lookup) error {
 	}
 	notes := restartNotes(list.grantsIn)
 	if c.asJSON {
-		_, _ = io.WriteString(s.err, notes) // the output stays one array
+		_, _ = io.WriteString(s.err, notes) // standard output must contain only the JSON array
 		lines := lockLines(held)
 		for i := range lines {
 			lines[i].Closed = found.runs[lines[i].RunID].isClosed
@@ -289,7 +289,7 @@ func lockRow(h locking.Held, permits string) []string {
 		waiters = strconv.Itoa(h.Waiters)
 	}
 	ttl := h.TTL.Round(100 * time.Millisecond).String()
-	if h.RunID != "" { // it lasts as long as the workflow's function
+	if h.RunID != "" { // a workflow's hold lasts until its function returns, so a TTL would mislead
 		ttl = none
 	}
 	return []string{

@@ -71,7 +71,7 @@ func (c *releaseCommand) run(ctx context.Context, s streams, in io.Reader, env l
 	}
 	dialog := s.out
 	if c.asJSON || !c.confirmed {
-		dialog = s.err // the output stays one array, and the question is seen in a pipe
+		dialog = s.err // keeps the JSON output valid, and shows the question even if the output is piped
 	}
 	held, err := c.find(list.held, name, dialog, c.keyNamespace(env))
 	if err != nil {

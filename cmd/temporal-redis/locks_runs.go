@@ -155,7 +155,7 @@ func describeRun(ctx context.Context, temporal workflowservice.WorkflowServiceCl
 	state.runsCode = described.GetPendingWorkflowTask().GetAttempt() == 1
 	for _, activity := range described.GetPendingActivities() {
 		if strings.HasPrefix(activity.GetActivityType().GetName(), "internalSession") {
-			continue // the SDK keeps it open during a session, so it is no sign of work
+			continue // a session's own activity stays open for the whole session, so it is no sign of work
 		}
 		if is := activity.GetState(); is == enumspb.PENDING_ACTIVITY_STATE_SCHEDULED || is == enumspb.PENDING_ACTIVITY_STATE_STARTED {
 			state.activities = append(state.activities, activity.GetActivityId())

@@ -25,9 +25,10 @@ import (
 
 // waitReader reads which locks and limits the pending activities of workflows need. It is safe for concurrent use.
 //
-// Status events show cheaply which activities do not wait. If any activity may be waiting, waitReader reads the
-// plugin's headers in the history: events may be off or deleted, and do not show whether an activity is inside a hold
-// or in a coroutine beside it.
+// waitReader finds out which locks and limits the activities of a run may be waiting for. It first reads the status
+// events, which show cheaply which activities do not wait. If any activity may be waiting, it also reads the plugin's
+// headers in the history. Events are not enough, because they may be off or deleted, and do not show whether an
+// activity is inside a hold.
 type waitReader struct {
 	temporal workflowservice.WorkflowServiceClient
 	events   *notifier.Hub
@@ -162,7 +163,7 @@ func (r *waitReader) ofRun(ctx context.Context, run runState, eventsID string) (
 }
 
 // mayWait returns the ids of the pending activities, except for those whose status shows that they do not wait for a
-// lock or limit. Each has the wait that its status names, or nil.
+// lock or limit. Each id maps to the Wait of the activity's last status, or to nil.
 func (r *waitReader) mayWait(ctx context.Context, run runState, eventsID string) map[string]*notifier.Wait {
 	var states []notifier.Event
 	if len(run.activities) > 0 && !r.lacksEvents.Load() {

@@ -34,7 +34,7 @@ func migrate(s streams) *cobra.Command {
 			cmd.Stdin = os.Stdin
 			cmd.Stdout = s.out
 			cmd.Stderr = s.err
-			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it then prints how to resume
+			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // after this signal, badger2redis prints how to resume
 			return cmd.Run()
 		},
 	}

@@ -34,7 +34,7 @@ func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show displ
 	case w.after > 0:
 		start = append(start, notifier.After("", w.after))
 		w.readPast(ctx, hub, show, ends)
-	case show.IsTable(): // all that Redis has, and a gap if that is not all there was
+	case show.IsTable(): // a table shows all stored events, and a gap if older events were trimmed
 		start = append(start, notifier.After("", 0))
 	default:
 		w.readPast(ctx, hub, show, ends)
@@ -82,12 +82,13 @@ func (w *watchCommand) showNews(ctx context.Context, next news, outage func() no
 	return err
 }
 
-// readPast reads the events that the subscriptions will leave out. The display needs them for times and earlier attempts.
-// With --after it shows none of that, but the workflow may have ended among them.
+// readPast reads the events that the subscriptions will leave out. The display needs them for times and earlier
+// attempts. With --after, those events are not shown, and only serve to find out whether the workflow has already
+// ended.
 func (w *watchCommand) readPast(ctx context.Context, hub *notifier.Hub, show display, ends endings) {
 	const fromStart, noLimit = 0, 0
 	for _, id := range w.ids {
-		past, _ := hub.Read(ctx, id, fromStart, noLimit) // subscribe reports an outage
+		past, _ := hub.Read(ctx, id, fromStart, noLimit) // if Redis is unavailable, the later subscription reports it
 		if w.after == 0 {
 			show.Past(past...)
 			continue
@@ -107,7 +108,7 @@ func (w *watchCommand) showAbsent(show display, ends endings) (err error) {
 	return err
 }
 
-// withWaiting returns an event and those that are waiting, so that they are drawn together.
+// withWaiting returns first, followed by the events that are already in the channel, so that they are drawn together.
 func withWaiting(first notifier.Event, events <-chan notifier.Event) []notifier.Event {
 	burst := []notifier.Event{first}
 	for range len(events) {

@@ -350,7 +350,7 @@ func (a *Admin) readReports(ctx context.Context, only []ID) ([]report, error) {
 	return reports, nil
 }
 
-// readAll returns the values of keys, as valueOf does.
+// readAll returns the values of keys, which it reads in pipelines. A key that is missing or has another type gives "".
 func (a *Admin) readAll(ctx context.Context, keys []string) ([]string, error) {
 	var values []string
 	for part := range slices.Chunk(keys, keysPerTrip) {

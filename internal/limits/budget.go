@@ -5,7 +5,7 @@ import "time"
 // budget is a View's copy of the token budget of a task queue. Its methods change it as sync.lua changes the original.
 type budget struct {
 	known  bool      // Redis has been asked for it
-	rate   int       // the tokens per minute at which paidAt holds; 0: there is no budget
+	rate   int       // the tokens per minute from which paidAt was computed; 0: there is no budget
 	paidAt time.Time // when it is out of debt
 	pullAt time.Time // when it admits the next task; see View.Expect
 

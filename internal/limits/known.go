@@ -13,7 +13,8 @@ const (
 	pollerMemory = 5 * time.Minute
 	// pollerGrace is by how much a worker's last poll may follow its last report, with the difference of the clocks.
 	pollerGrace = 15 * time.Second
-	// maxIdentities is the number of identities that a process reports for one task queue, the last ones.
+	// maxIdentities is the maximum number of worker identities that a process reports for one task queue. It keeps the
+	// newest.
 	maxIdentities = 16
 )
 
@@ -32,7 +33,8 @@ func (k known) memory() time.Duration {
 	return queueMemory
 }
 
-// known returns the arguments of storeReport for what outlives the report: each member, and its TTL in ms.
+// known returns the arguments with which storeReport remembers the report's queue limits and worker identities after
+// the report has expired: each member of the set of known limits, followed by its TTL in ms.
 func (r report) known() (args []any) {
 	add := func(k known) {
 		member, _ := json.Marshal(k) // strings and numbers can always be encoded

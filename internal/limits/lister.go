@@ -106,7 +106,8 @@ func (l Lister) preview(ctx context.Context, reported []Status) (all []Status, m
 		return nil, nil, err
 	}
 	if !isCurrent {
-		reported = slices.DeleteFunc(reported, func(s Status) bool { return skipped[s.ID] }) // they would look unused
+		// Leave out the limits whose permits were not read, because they would look unused.
+		reported = slices.DeleteFunc(reported, func(s Status) bool { return skipped[s.ID] })
 		return WithHolders(reported, permits), latest, nil
 	}
 	for _, permit := range scanned {

@@ -2,8 +2,8 @@ package limits
 
 import "time"
 
-// replica is a process's copy of what Redis has about limits, with its own changes. It computes the State of a limit.
-// The mutex of its View guards it.
+// replica is a process's copy of what Redis has about limits, plus the changes that the process has made itself. It
+// computes the State of a limit. The mutex of its View guards it.
 type replica struct {
 	entries   map[ID]*entry
 	overrides table[override]

@@ -8,7 +8,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// revision is sent for the CLI of versions 0.6.0 to 0.9.0, which takes a report without it for one of version 0.5.0.
+// revision is sent for the CLI of versions 0.6.0 to 0.9.0, which assumes that a report without a revision comes from a
+// worker of version 0.5.0.
 const revision = 1
 
 // report is what a process stores about itself.

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// startsStep is the period for which a process has one count of starts, and startsMemory how long it keeps one.
+	// startsStep is the length of the periods in which a process counts the starts of activities. startsMemory is how
+	// long it keeps the count of a period.
 	startsStep   = 10 * time.Second
 	startsMemory = 5 * time.Minute
 	// A rate covers at least rateWindow, and then goes further back until it has rateStarts. So it follows a busy

@@ -36,8 +36,8 @@ type Status struct {
 	// backlog. OldestWait is for how long the first of them has waited.
 	Waiters    int
 	OldestWait time.Duration
-	// StartsPerMinute is how many activities have started lately: in the last 30 s, or up to 5 minutes if those
-	// were few. It is 0 for the first seconds. Workers of version 0.5.0 do not count.
+	// StartsPerMinute is how many activities have started lately: in the last 30 s, or up to 5 minutes if there were few
+	// starts. It is 0 for the first seconds. Workers of version 0.5.0 do not count.
 	StartsPerMinute float64
 
 	// Account is nil unless the Kind is "account". An account has only a name, Waiters, and a backoff after a rejection.

@@ -33,7 +33,8 @@ func clockKeys(space keys.Space) []string {
 const (
 	// opTimeout bounds a request of a View.
 	opTimeout = 2 * time.Second
-	// reviewEvery is the interval at which a View looks for times that have passed, so how late it can notice one.
+	// reviewEvery is how often a View checks whether something that has an end time, such as a pause or a backoff, has
+	// ended. So the View notices an end at most this late.
 	reviewEvery = 100 * time.Millisecond
 	// deniedPause is the interval of syncs while Redis denies them.
 	deniedPause = 5 * time.Second
@@ -221,7 +222,7 @@ func (s *syncer) accept(req request, reply []string) error {
 	s.syncedAt, s.denied, s.unconfirmed = now, false, false
 	for id, sent := range req.backoffs {
 		if e := s.entries[id]; e != nil && e.backoff.Equal(sent) {
-			e.backoff = time.Time{} // the table has it now, where an operator can clear it
+			e.backoff = time.Time{} // Redis has stored the backoff; a local copy would survive if an operator clears it
 		}
 	}
 	local := func(micros string) time.Time { return now.Add(parseMicros(micros).Sub(redisNow)) }
@@ -242,8 +243,8 @@ func (s *syncer) accept(req request, reply []string) error {
 	return nil
 }
 
-// continueAlone lets limits work with what this process knows, while Redis denies the sync. What is unsent is
-// kept for when it allows it again.
+// continueAlone lets limits work with what this process knows, while Redis denies the sync. Unsent tokens and
+// backoffs are kept until Redis allows the sync again.
 func (s *syncer) continueAlone(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

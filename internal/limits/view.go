@@ -65,7 +65,7 @@ func NewView(client redis.UniversalClient, space keys.Space, process string, log
 	return v
 }
 
-// Reporter returns what counts this process's use of limits for Admin.List.
+// Reporter returns the View's Reporter, which counts this process's use of limits for Admin.List.
 func (v *View) Reporter() *Reporter { return v.reporter }
 
 // State returns what applies to a limit whose values in the code are base. At the first use of a View or of a
@@ -156,8 +156,8 @@ func (v *View) NoteGrant(requested State, highestTaken int) {
 	}
 }
 
-// Flush waits until Redis has what this process has spent and backed off under a limit. Call it before releasing a
-// permit, so that the next holder's Sync finds that. It gives up as Sync does.
+// Flush waits until this process's spent tokens and backoffs for a limit are in Redis. Call it before releasing a
+// permit, so that the next holder's Sync sees them. It gives up as Sync does.
 func (v *View) Flush(ctx context.Context, id ID) {
 	v.mu.Lock()
 	e := v.entries[id]
@@ -256,7 +256,8 @@ func (v *View) review(now time.Time) (inUse bool) {
 			v.notify(id, e, now)
 			continue
 		}
-		e.wake() // so that a listener that still needs the name reads it again
+		// The entry is about to be deleted. Wake its listeners, so that any who still need the limit read it again.
+		e.wake()
 		delete(v.entries, id)
 		v.reporter.forget(id)
 	}

@@ -25,7 +25,7 @@ const (
 type Options struct {
 	// Many is for events of several workflows: it shows to which one a task belongs.
 	Many bool
-	// All makes the table one of workflows, which it gets from SetWorkflows, instead of one of tasks.
+	// All makes the table list workflows instead of tasks. SetWorkflows supplies the workflows.
 	All bool
 	// Only limits the output to workflows and tasks with these statuses. Defaults to all.
 	Only []notifier.Status
@@ -187,7 +187,7 @@ func (s *Screen) Finish() error {
 	return s.print(text.String())
 }
 
-// wholeErrors returns the errors of what the last table showed, which has room only for their causes.
+// wholeErrors returns the full error texts for the rows of the last table, which had room only for their causes.
 func (s *Screen) wholeErrors() (errs []string) {
 	for _, w := range s.shown {
 		task, text := view.ErrorOf(w.Summary)
@@ -375,7 +375,7 @@ func (s *Screen) blockedTasks() (n int) {
 	for _, w := range s.all {
 		n += w.TasksBlocked
 	}
-	if s.options.All { // the board has some of the same workflows
+	if s.options.All { // the list of workflows already includes some of the board's workflows
 		return n
 	}
 	for _, w := range s.board.workflows {

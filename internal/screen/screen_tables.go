@@ -312,7 +312,7 @@ func workflowsThatFit(sorted []*view.Fold, limit int, now time.Time) []*view.Fol
 		switch k.group {
 		case notifier.GroupRunning:
 			candidates[i].turn *= healthyEvery
-		case notifier.GroupEnded: // they get what is left
+		case notifier.GroupEnded: // ended workflows get only the rows that are left
 			candidates[i].turn = healthyEvery * len(sorted)
 		}
 	}

@@ -84,7 +84,7 @@ var colors = map[notifier.Status]string{
 	view.Unknown:            "33",
 }
 
-// redrawn returns what draws the changed lines of the table over the previous one, or "" if it has not changed.
+// redrawn returns the terminal output that overwrites the changed lines of the table, or "" if no line has changed.
 func (s *Screen) redrawn() string {
 	width, height := s.size()
 	lines := s.fitted(width, height-1, time.Now()) // the cursor takes the last line

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// maxFailures is the number of earlier errors that a task's row has, the last ones.
+	// maxFailures is the maximum number of earlier errors in a task's row. The row shows the newest errors.
 	maxFailures = 5
-	// maxSpans is the number of spans that a task's row has, the last ones.
+	// maxSpans is the maximum number of spans in a task's row. The row shows the newest spans.
 	maxSpans = 200
 	// maxChildren is the number of children that a workflow has rows for; those that need attention come first.
 	maxChildren = 1000

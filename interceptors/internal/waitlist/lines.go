@@ -106,7 +106,8 @@ func (ls *Lines) HandBack(ctx context.Context) {
 		}
 		w.wake(w.due, func(bool) { inFlight.Release(1) })
 	}
-	_ = inFlight.Acquire(ctx, concurrentWakes) // the others return when they are due
+	// Wait for the requests in flight. A waiter that was not woken returns by itself after its delay.
+	_ = inFlight.Acquire(ctx, concurrentWakes)
 }
 
 // pendingWake is a requeued waiter that has not been woken.
@@ -158,7 +159,7 @@ func (ls *Lines) forgetRun(name Name, run string) {
 		return
 	}
 	l.requeued = slices.DeleteFunc(l.requeued, func(t *Ticket) bool { return t.waiter.Run == run })
-	l.emptySince = time.Time{} // more may be gone
+	l.emptySince = time.Time{} // probe again immediately, because more waiters may be gone
 	ls.wakeLate(l)
 	ls.keepOrForget(name, l)
 }

@@ -31,7 +31,8 @@ type Claim struct {
 	ID   string // unique to one call of RunLocked or RunLimited in one run
 }
 
-// Grant is what a claim has got. It is part of the result of AcquireActivity, so its JSON never changes.
+// Grant identifies the lock or permit that a claim has acquired. It is part of the result of AcquireActivity, so its
+// JSON never changes.
 type Grant struct {
 	Permit int    `json:"permit,omitempty"` // 0 for a lock
 	Token  string `json:"token"`
@@ -55,7 +56,7 @@ type Run struct {
 type Holder struct {
 	Grant
 	Run Run
-	// IsStray is true if a majority of the masters does not have it: it is what a master kept that has missed the
+	// IsStray is true if a majority of the masters does not have the hold. That happens when one master has missed the
 	// release. A hold that is being granted looks the same.
 	IsStray bool
 }

@@ -178,8 +178,8 @@ func (b *Bus) confirmed(name string) {
 	}
 }
 
-// refused tells the listeners that wait for a confirmation why there is none. The others keep the connection, and
-// lose no messages. The next probe retries the subscription.
+// refused reports Redis' rejection to the listeners whose subscription is not confirmed yet. The other listeners
+// keep the connection, and lose no messages. The next probe retries the subscription.
 func (b *Bus) refused(err error) {
 	var listeners []*Listener
 	b.mu.Lock()

@@ -24,7 +24,7 @@ func (k *writtenKey) write(ctx context.Context, client redis.UniversalClient) er
 		return nil
 	}
 	if !k.everWritten.Load() && rediserr.ReasonOf(err) == rediserr.ReasonDenied {
-		// The user's ACL rule may leave out this key, which says nothing about the others.
+		// The user's ACL rule may deny only the probe's key. That is no outage, so fall back to PING.
 		err = client.Ping(ctx).Err()
 	}
 	return ifOutage(err)
@@ -34,7 +34,8 @@ func (k *writtenKey) write(ctx context.Context, client redis.UniversalClient) er
 // the master replies with MOVED before it checks its memory, disk or replicas.
 func (k *writtenKey) writeTo(ctx context.Context, cluster *redis.ClusterClient, master *redis.Client) error {
 	err := master.Set(ctx, k.nameOn(ctx, cluster, master), "", probeTTL).Err()
-	if rediserr.ReasonOf(err) == rediserr.ReasonDenied { // an ACL rule may allow only the usual key, and is checked before the slot
+	// An ACL rule may allow only the usual probe key, so try that key. Redis checks the ACL before the slot.
+	if rediserr.ReasonOf(err) == rediserr.ReasonDenied {
 		return k.write(ctx, master)
 	}
 	return ifOutage(err)

@@ -35,7 +35,9 @@ type unknownReplies struct {
 func (*unknownReplies) DialHook(next redis.DialHook) redis.DialHook { return next }
 
 func (h *unknownReplies) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	if h.monitor.Load() == nil { // go-redis cannot remove a hook, but chains all again when one is added
+	// The hook was stopped. go-redis cannot remove a hook, but it rebuilds the chain whenever a hook is added, so drop
+	// out of the chain now.
+	if h.monitor.Load() == nil {
 		return next
 	}
 	return func(ctx context.Context, cmd redis.Cmder) error {
@@ -97,7 +99,7 @@ func (h *unknownReplies) isOutage(ctx context.Context) bool {
 	if rediserr.ReasonOf(err) == rediserr.ReasonConnection { // Redis closes the connection of a request that is too large
 		err = h.probe(ctx)
 	}
-	return err != nil // also if the caller had no time left for the probe: its retry will tell
+	return err != nil // a probe that ran out of time counts as rejected too; the caller's retry probes again
 }
 
 // probe sends a test write immediately. It uses the caller's client and goroutine, because the next probe of the
@@ -114,6 +116,6 @@ func (h *unknownReplies) probe(ctx context.Context) error {
 		if err := h.key.writeTo(ctx, cluster, master); rediserr.ReasonOf(err) == rediserr.ReasonRefused {
 			return err
 		}
-		return nil // a master that does not respond has not sent the reply
+		return nil // a silent master cannot be the one that sent the unknown reply
 	})
 }

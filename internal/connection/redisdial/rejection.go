@@ -27,7 +27,7 @@ func endAtRejection(dial dialFunc) dialFunc {
 			return nil, err
 		}
 		c := &rejectableConn{Conn: conn}
-		c.awaitsReply.Store(true) // the server may speak first
+		c.awaitsReply.Store(true) // a server that rejects the connection may send its error before any command
 		return c, nil
 	}
 }
@@ -43,7 +43,7 @@ type rejectableConn struct {
 	net.Conn
 	awaitsReply      atomic.Bool
 	hasSentMulti     atomic.Bool
-	hasServed        atomic.Bool // a reply was not an error
+	hasServed        atomic.Bool // the server has sent at least one reply that was not an error
 	hasUnreadReplies atomic.Bool
 	// ended is the error of all further reads and writes. go-redis ignores the error of a read with which it only peeks.
 	ended atomic.Pointer[error]

@@ -15,7 +15,7 @@ type Habit string
 
 // The zero Habit does nothing.
 const (
-	Locks      Habit = "locks"      // adds the script's lock, and a limit
+	Locks      Habit = "locks"      // adds the script's lock and a limit to the activity
 	Waits      Habit = "waits"      // sets WaitForCancellation
 	Hides      Habit = "hides"      // turns status events off
 	Wraps      Habit = "wraps"      // wraps the future

@@ -31,7 +31,8 @@ func (l *Limit) addBacklog(backlog limits.Backlog) {
 	// or are requeued.
 	allCountStarts := len(l.Workers) > 0 && len(l.Unlimited) == 0
 	if !allCountStarts && !l.IsStopped(time.Now()) {
-		l.StartsPerMinute = cmp.Or(l.StartsPerMinute, backlog.StartsPerMinute) // its rate lags, but needs no report
+		// Use Temporal's rate of starts. It lags, but does not depend on the workers' reports.
+		l.StartsPerMinute = cmp.Or(l.StartsPerMinute, backlog.StartsPerMinute)
 	}
 }
 
@@ -107,7 +108,8 @@ func (l *Limit) Cause() Cause {
 		return Full
 	case l.Waiters > 0 && betweenDebts:
 		return Budget
-	case l.Waiters > 0 && 4*len(l.Holders) >= 3*max(l.Effective.Concurrency, 1): // the others are being handed over
+	// Three quarters count as full, because some permits are always on their way to the next holder.
+	case l.Waiters > 0 && 4*len(l.Holders) >= 3*max(l.Effective.Concurrency, 1):
 		return Full
 	case l.Waiters > 0 && l.OldestWait >= longQueue:
 		return Queued

@@ -98,7 +98,7 @@ func (r *LimitReader) refresh() {
 		pause = max(pause, pauseFactor*time.Since(started))
 		bounded, cancel := context.WithTimeout(ctx, backlogTimeout)
 		defer cancel()
-		all, _ := WithBacklogs(bounded, listed, r.Temporal, r.Namespace) // a limit shows that it lacks its backlog
+		all, _ := WithBacklogs(bounded, listed, r.Temporal, r.Namespace) // after an error, a limit is shown without its backlog
 		reading = NewReading(all)
 	}
 

@@ -17,9 +17,10 @@ import (
 
 // heartbeats sends the plugin's own heartbeats of one attempt.
 //
-// Each heartbeat replaces the details of the last one at the server, so ours repeat those. They do not go through
-// the SDK, which would throttle them and needs the details as values. They carry a copy of the bytes that
-// Connection saw last, and get it only when they reach Connection: a codec further out must not encode it again.
+// Each heartbeat replaces the details that the server has stored, so the plugin's heartbeats repeat the last
+// details. They do not go through the SDK, which would throttle them and needs the details as Go values. Instead,
+// Connection adds a copy of the encoded details that it saw last. The copy is added that late so that a codec in
+// an outer gRPC interceptor does not encode it again.
 type heartbeats struct {
 	server *server
 	token  []byte

@@ -40,7 +40,7 @@ func (o options) lengthen(moreStartToClose, moreScheduleToClose time.Duration) o
 	}
 	if o.scheduleToClose > 0 {
 		o.scheduleToClose += max(moreScheduleToClose, 0)
-		units = min(units, unitsIn(o.scheduleToClose-o.startToClose)) // more is of no use
+		units = min(units, unitsIn(o.scheduleToClose-o.startToClose)) // start-to-close cannot exceed schedule-to-close
 	}
 	if units <= 0 {
 		return o

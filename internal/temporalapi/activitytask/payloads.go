@@ -31,7 +31,8 @@ func PayloadUnread() {
 	eachClock(func(c *Clock) { c.payloadUnread = c.phase == arriving })
 }
 
-// countPayloads counts a payload that starts or stops waiting. The first and the last one affect all clocks.
+// countPayloads counts a payload that starts or stops waiting. The clocks are updated when the first payload
+// starts to wait, and when the last one stops.
 func countPayloads(change int64) {
 	payloadsMu.Lock()
 	defer payloadsMu.Unlock()
@@ -52,8 +53,8 @@ func eachClock(f func(*Clock)) {
 	}
 }
 
-// unreadDelay is the delay before the next attempt of one that requeueIfUnread requeued. The worker may be
-// stopping, and its polls must have ended by then.
+// unreadDelay is the delay before the next attempt after requeueIfUnread has requeued an activity. The worker may
+// be stopping, and its polls must have ended by then.
 const unreadDelay = time.Second
 
 // requeueIfUnread requeues an attempt that fails because an outage kept its arguments from being read.

@@ -82,7 +82,7 @@ func (s *server) setOptions(ctx context.Context, from, to options) (options, err
 		present = response.GetActivityOptions()
 		return err
 	}, func() error {
-		if len(mask.GetPaths()) == 0 { // the successor rejects an update of no field
+		if len(mask.GetPaths()) == 0 { // the newer API rejects an update without fields
 			pending, err := s.describe(ctx)
 			present = pending.GetActivityOptions()
 			return err

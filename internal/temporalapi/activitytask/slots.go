@@ -27,8 +27,8 @@ type Slots struct {
 
 	mu      sync.Mutex
 	info    worker.SlotReservationInfo // from the SDK's last reservation; nil before the first
-	unused  []*worker.SlotPermit       // the pool: the supplier's slots that are not marked as used,
-	used    []*worker.SlotPermit       // and those that are
+	unused  []*worker.SlotPermit       // the supplier's slots that are not marked as used; with used, they form the pool
+	used    []*worker.SlotPermit       // the supplier's slots that are marked as used
 	issued  int                        // slots that the SDK has from Slots, for polls and for all attempts
 	waiting int                        // attempts that wait without a slot
 	running int                        // attempts that may run their code

@@ -18,7 +18,7 @@ import (
 // for use, and safe for concurrent use.
 type Converters struct {
 	anyHides atomic.Bool
-	own      atomic.Pointer[converter.FailureConverter] // the last one
+	own      atomic.Pointer[converter.FailureConverter] // the converter that was added last
 }
 
 // Add notes the converter of a client, which may be nil.

@@ -24,9 +24,9 @@
 //
 // # With and without a backlog
 //
-// That is the way while the worker expects a backlog, as it does at its start. A poll that has had no task for a second
-// ends that expectation, and releases its permit, or an idle worker would starve a busy one. It stays open, because
-// canceling a poll loses tasks.
+// Polls keep their permits like this while the worker expects a backlog, as it does at its start. A poll that has had
+// no task for a second ends that expectation, and releases its permit, or an idle worker would starve a busy one. It
+// stays open, because canceling a poll loses tasks.
 //
 // Without a backlog, a permit would only be kept from the worker that gets the next task. So a worker then has one
 // open poll. It still waits for a permit to open that, so that a full limit pulls no tasks, but releases the permit
@@ -46,9 +46,9 @@
 // Workers of one build are ranked in the same order, and claims by their priority. But a poller goes before an attempt if
 // it is the backlog's turn (isTurnOfBacklog).
 //
-// The last two get nothing while the limit is paused (package limits) or Redis is unavailable, and polls release
-// their permits then. So they do when an override lowers the concurrency. After an outage, the permits of running
-// activities are checked first, because Redis may have returned without them.
+// The last two get nothing while the limit is paused (package limits) or Redis is unavailable, and polls release their
+// permits then. Polls also release their permits when an override lowers the concurrency. After an outage, the permits
+// of running activities are checked first, because Redis may have returned without them.
 //
 // # Not for
 //

@@ -61,7 +61,7 @@ type Pool struct {
 	isStopping bool
 	closed     bool
 
-	expectsBacklog bool // polls keep their permits
+	expectsBacklog bool // tasks probably wait in Temporal, so an open poll keeps its permit
 	mustRegister   bool // see UseVersioning
 	hasGroups      bool // see NotePollerGroups
 	lastPriority   int  // the priority of the last task that arrived; the backlog's next task probably has the same

@@ -17,7 +17,7 @@ const (
 	reviewEvery = time.Second
 	// retryAfter is the pause after a request for a permit has failed.
 	retryAfter = 250 * time.Millisecond
-	// acquireWait is the wait of one Acquire. The supplier then begins another.
+	// acquireWait is how long one call of Acquire waits for a permit. The supplier then calls Acquire again.
 	acquireWait = time.Hour
 	// lendFor is how long a poll keeps its permit without a task, if it got that permit ahead of a waiting claim. It is
 	// shorter than idleAfter, because there may be no backlog, and the claim's attempt may hold a lock.
@@ -76,8 +76,9 @@ func (s *supplier) run() {
 // endOfDebt returns a channel that receives exactly when the budget is out of debt, if a claim goes before the crowd. It is
 // nil otherwise.
 //
-// Each worker notices the end of a debt at another time, and the first start usually causes the next debt. So the waiters
-// of other workers would overtake that claim again and again. Other claims stay spread out, which keeps the overshoot small.
+// Workers notice the end of a debt at slightly different times, and the first start usually causes the next debt. So
+// without this timer, the waiters of other workers would overtake that claim again and again. Other claims stay spread
+// out, which keeps the overshoot small.
 func (s *supplier) endOfDebt(state limits.State) <-chan time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -215,7 +216,8 @@ func (s *supplier) beginRequest(state limits.State) {
 	}()
 }
 
-// renewAll ends the leases that Redis no longer has. It fails if that remains unknown for one.
+// renewAll ends the leases that Redis no longer has. It fails if it cannot find out whether Redis has one of the
+// leases.
 func renewAll(ctx context.Context, leases []*locking.Lease) error {
 	errs := make([]error, len(leases))
 	var all sync.WaitGroup
@@ -307,7 +309,7 @@ func (s *supplier) openPoll(r *request, keepFor time.Duration) {
 }
 
 func (s *supplier) noteFailure(r *request) {
-	if !r.canceled && errors.Is(r.err, context.Canceled) { // only its urgency has changed
+	if !r.canceled && errors.Is(r.err, context.Canceled) { // the request was only interrupted because its urgency has changed
 		s.unsure = s.unsure || r.hasUnchecked
 		return
 	}

@@ -21,7 +21,7 @@ func showsErrors(owner reflect.Value) bool {
 	converter := field(owner, "failureConverter")
 	isSDKs := converter.Kind() == reflect.Interface && !converter.IsNil() &&
 		converter.Elem().Type() == reflect.TypeFor[*temporal.DefaultFailureConverter]()
-	if !isSDKs { // also one that embeds the SDK's, and so has its fields
+	if !isSDKs { // this includes a converter that embeds the SDK's converter
 		return false
 	}
 	encodes := field(converter, "encodeCommonAttributes")

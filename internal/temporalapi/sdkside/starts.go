@@ -30,7 +30,8 @@ func NoteClosedRun(
 		return err
 	}
 	switch reply := reply.(type) {
-	case *workflowservice.StartWorkflowExecutionResponse: // the error for an open run differs only in its text
+	// Only the error's text distinguishes a closed run from an open run.
+	case *workflowservice.StartWorkflowExecutionResponse:
 		closed.Store(strings.HasPrefix(serviceerror.ToStatus(err).Message(), "Workflow execution already finished"))
 	case *workflowservice.ExecuteMultiOperationResponse: // a repeated update gets its result from the closed run
 		all := reply.GetResponses()

@@ -1,6 +1,6 @@
-// Package statussource queries Temporal for the status of a run and of its tasks, and responds with the
-// events that the plugin would have published. The history has what has ended, and the description
-// of the run what has not.
+// Package statussource queries Temporal for the status of a run and of its tasks, and responds with the events that the
+// plugin would have published. It takes finished tasks from the run's history, and open tasks from the run's
+// description.
 package statussource
 
 import (

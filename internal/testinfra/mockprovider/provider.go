@@ -36,7 +36,8 @@ const minRetryAfter = 5 * time.Second
 // Account is what a provider allows.
 type Account struct {
 	Rules Rules
-	// The limits for a minute; 0 is none. Under Anthropic's rules Tokens are input, and only they have Output.
+	// The limits per minute; 0 means no limit. Under Anthropic's rules, Tokens counts only input. Output applies only
+	// under Anthropic's rules.
 	Requests, Tokens, Output int
 	// RequestWindow is the period over which Requests is enforced. Defaults to a minute.
 	RequestWindow time.Duration
@@ -147,7 +148,7 @@ func (p *Provider) cost(r Request) float64 {
 func (p *Provider) admit(r Request) (status int, retryAfter time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.rejectNext && p.account.Rules != Plain { // its headers show the cause
+	if p.rejectNext && p.account.Rules != Plain { // empty the bucket, so that the rejection's headers show a cause
 		p.tokens.refill()
 		p.tokens.level = 0
 	}

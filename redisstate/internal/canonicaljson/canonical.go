@@ -230,7 +230,7 @@ func decoded(text []byte) []byte {
 		return text[1 : len(text)-1]
 	}
 	var content string
-	_ = json.Unmarshal(text, &content) // it is valid
+	_ = json.Unmarshal(text, &content) // the input is valid JSON, so this cannot fail
 	return []byte(content)
 }
 
@@ -300,6 +300,6 @@ func (w *writer) writeRune(r rune) {
 
 // codeUnit parses the escape \uXXXX at the start of text.
 func codeUnit(text []byte) rune {
-	n, _ := strconv.ParseUint(string(text[len(`\u`):unicodeEscapeBytes]), 16, 16) // it is valid
+	n, _ := strconv.ParseUint(string(text[len(`\u`):unicodeEscapeBytes]), 16, 16) // the input is valid JSON, so this cannot fail
 	return rune(n)
 }

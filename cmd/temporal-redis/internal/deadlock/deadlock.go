@@ -134,7 +134,8 @@ func components(holds []Hold) (parts [][]Hold) {
 	return parts
 }
 
-// walk is a depth-first search. It calls finish for each name that it has not seen, after the names to which that one leads.
+// walk is a depth-first search. It calls finish for each name that it has not seen, after the names that can be reached
+// from that name.
 func walk(name Name, edges map[Name][]Name, seen map[Name]bool, finish func(Name)) {
 	if seen[name] {
 		return

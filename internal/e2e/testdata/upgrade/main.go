@@ -210,7 +210,7 @@ func (h host) save(ctx context.Context, text string) {
 	states := h.states.Changes()
 	states.Put(h.id, text)
 	check(states.Commit(ctx, commit))
-	must(h.parts.Get(ctx, h.id)) // the first release writes a part into a cached state
+	must(h.parts.Get(ctx, h.id)) // caches the state, because the first release only writes a part into a cached state
 	parts := h.parts.Changes()
 	redisstate.PutPart(parts, h.id, text, text)
 	check(parts.Commit(ctx, commit))
