@@ -144,7 +144,7 @@ func TestUndocumented_WaitResumesOnAnotherWorker(t *testing.T) {
 	}
 }
 
-// Without the permission, an attempt waits for as long as its own time allows.
+// Without the permission, an attempt waits for as long as its StartToCloseTimeout allows.
 func TestWaitCountsAsOwnTimeIfTheServerDeniesUpdates(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

@@ -63,8 +63,9 @@ func (d *Driver) takeInOutage(ctx context.Context, r route, bytes int) bool {
 	return d.take(r, bytes, func() bool { return d.history.takeInOutage(ctx, r, bytes) })
 }
 
-// takeForMemory is takeInOutage for a payload that a nearly full Redis could still store. The retry of a workflow task always
-// uses Redis, because the task may have been too large on another worker.
+// takeForMemory reports whether a payload that a nearly full Redis could still store may go to Temporal instead, and
+// counts it if so. The retry of a workflow task always uses Redis, because the task may have been too large on another
+// worker.
 func (d *Driver) takeForMemory(ctx context.Context, r route, bytes int) bool {
 	return !d.tasks.isRetry(r) && d.take(r, bytes, func() bool { return d.history.takeForMemory(ctx, r.target, bytes) })
 }
