@@ -31,11 +31,13 @@ const (
 	staleState     limitation = "read an old cached state after Redis had lost data"
 	lostListing    limitation = "left the list, because a master of a Cluster had lost the entry"
 	droppedEnd     limitation = "lost the final event in a full buffer, with a gap"
+	unconfirmedEnd limitation = "lost the final event, because its worker could not query Temporal for 20 s"
 	missedDeadline limitation = "timed out while a worker was killed, frozen or without Temporal"
 )
 
 var limitations = []limitation{
-	strandedWaiter, lostEnd, lostRelease, lostPayload, lostHold, extraHolder, staleState, lostListing, droppedEnd, missedDeadline,
+	strandedWaiter, lostEnd, lostRelease, lostPayload,
+	lostHold, extraHolder, staleState, lostListing, droppedEnd, unconfirmedEnd, missedDeadline,
 }
 
 type allowance struct {
@@ -105,6 +107,16 @@ func (r *round) mayBeStale() bool {
 func (f *flow) hasLostLastWorker() bool {
 	id, _ := f.lastWorker.Load().(nodeID)
 	return f.end != "terminate" && id.isGone() // the client publishes a termination
+}
+
+// hasClosedAtIncident reports whether the flow has closed just when its worker was frozen or lost Temporal, for longer than a
+// worker tries to confirm the end of a run.
+func (f *flow) hasClosedAtIncident() bool {
+	closed := must(f.starter.DescribeWorkflowExecution(bg, f.id, "")).GetWorkflowExecutionInfo().GetCloseTime().AsTime()
+	return slices.ContainsFunc(f.incidents, func(i incident) bool {
+		hitsItsWorker := strings.HasPrefix(i.kind, "temporal-") || f.lastWorker.Load() == inVictim
+		return hitsItsWorker && i.length > 20*time.Second && closed.Sub(f.faultStarted.Add(i.after)).Abs() < 5*time.Second
+	})
 }
 
 // hasOverflowedBuffer reports whether a worker has dropped events of the flow from a buffer that had no room for the newest
