@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus/testutil"
+
+	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
 // If only the reply to the first request was lost, the second request finds its own token in Redis.
@@ -170,6 +175,122 @@ func TestAcquire_calls_its_callback_while_it_waits(t *testing.T) {
 		wantErr(t, err, ErrNotAcquired)
 		if want := "[0s/3.5s 800ms/2.7s 1.6s/1.9s 2.4s/1.1s 3.2s/300ms]"; fmt.Sprint(calls) != want {
 			t.Fatalf("got %v; want %s", calls, want)
+		}
+	})
+}
+
+func TestAcquire_without_a_wait_does_not_call_the_wait_callback(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
+		acquire(t, m, "r")
+		_, err := m.Acquire(t.Context(), "r", noWait, WithWaitCallback(func(w Waiting) { t.Errorf("got a callback with %+v", w) }))
+		wantErr(t, err, ErrNotAcquired)
+	})
+}
+
+func TestAcquire_behind_another_call_ends_with_its_own_wait(t *testing.T) {
+	t.Parallel()
+	for cause, want := range map[fault]error{none: ErrNotAcquired, hangs: ErrUnavailable} {
+		synctest.Test(t, func(t *testing.T) {
+			fake := newFake()
+			m := fake.manager(t, Options{})
+			acquire(t, m, "r")
+			fake.inject("obtain", always(cause))
+			first := acquireAsync(t.Context(), m, "r")
+			pause(opTimeout + time.Second) // The first call has got a refusal or a timeout, and keeps trying.
+
+			const wait = 123 * time.Millisecond
+			began := time.Now()
+			_, err := m.Acquire(t.Context(), "r", WithWait(wait))
+			if took := time.Since(began); !errors.Is(err, want) || took != wait {
+				t.Errorf("got %v after %v; want %v after %v", err, took, want, wait)
+			}
+			wantErr(t, <-first, want)
+		})
+	}
+}
+
+func TestAcquire_counts_a_wait_that_its_caller_ends_or_continues_as_canceled(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
+		acquire(t, m, "r")
+		brief, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		canceled, cancelNow := context.WithCancel(t.Context())
+		cancelNow()
+		continued := telemetry.OfContinuedWait(t.Context())
+		wantErr(t, <-acquireAsync(brief, m, "r"), context.DeadlineExceeded)
+		wantErr(t, <-acquireAsync(canceled, m, "r"), context.Canceled)
+		wantErr(t, <-acquireAsync(continued, m, "r"), ErrNotAcquired)
+		must(t, <-acquireAsync(continued, m, "free"))
+		if got := testutil.ToFloat64(m.telemetry.Metrics.LockAcquire.WithLabelValues(telemetry.LockCanceled)); got != 3 {
+			t.Errorf("got %v canceled calls; want 3", got)
+		}
+	})
+}
+
+// refusingMasters refuse each request in the same way, and record what the requests have asked for.
+type refusingMasters struct {
+	*fakeMasters
+	reply    refusal
+	searches []search
+}
+
+func (r *refusingMasters) lock(c claim) lock {
+	r.searches = append(r.searches, c.search)
+	return refusedLock{lock: r.fakeMasters.lock(c), reply: r.reply}
+}
+
+type refusedLock struct {
+	lock
+	reply refusal
+}
+
+func (l refusedLock) obtain(context.Context, time.Duration) (uint64, error) { return 0, &l.reply }
+
+func TestAcquire_retries_a_few_times_if_a_permit_may_be_free(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		for name, test := range map[string]struct {
+			reply refusal
+			want  int
+		}{
+			"the limit is full":                  {want: 1},
+			"the vote is split":                  {reply: refusal{split: true}, want: 1 + quickTries},
+			"others take the free permits first": {reply: refusal{free: []int{1}}, want: permitTries},
+		} {
+			refusing := &refusingMasters{fakeMasters: fake, reply: test.reply}
+			m.masters = refusing
+			_, err := m.Acquire(t.Context(), name, WithPlaces(2), noWait)
+			if got := len(refusing.searches); !errors.Is(err, ErrNotAcquired) || got != test.want {
+				t.Errorf("%s: got %v after %d requests; want ErrNotAcquired after %d", name, err, got, test.want)
+			}
+		}
+	})
+}
+
+func TestWaiter_reserves_the_permits_after_it_has_lost_the_race_for_a_release(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		refusing := &refusingMasters{fakeMasters: fake}
+		m.masters = refusing
+		result := acquireAsync(t.Context(), m, "r", WithPlaces(2), WithWait(maxBlock))
+		fake.wakeUps <- struct{}{}
+		wantErr(t, <-result, ErrNotAcquired)
+
+		got := refusing.searches
+		reserving := search{permits: 2, woken: true, reserveAs: got[len(got)-1].reserveAs}
+		// The quick retries are followed by one last request at the end of the wait.
+		want := append([]search{{permits: 2}, {permits: 2, woken: true}}, slices.Repeat([]search{reserving}, quickTries+1)...)
+		if reserving.reserveAs == "" || !slices.Equal(got, want) {
+			t.Errorf("got the requests %+v; want %+v, with one name for the reservation", got, want)
+		}
+	})
+}
+
+func TestWaiting_has_no_time_if_the_holder_is_unknown(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
+		acquire(t, m, "r")
+		var got Waiting
+		wantErr(t, <-acquireAsync(t.Context(), m, "r", WithWaitCallback(func(w Waiting) { got = w })), ErrNotAcquired)
+		if got.Resource != "r" || !got.Since.IsZero() {
+			t.Errorf("got %+v; want a zero Since", got)
 		}
 	})
 }

@@ -16,6 +16,7 @@ import (
 type embeddedQuorum struct {
 	*quorum
 	t       *testing.T
+	space   keys.Space
 	keys    lockKeys
 	servers []*miniredis.Miniredis
 	links   []*link // by master
@@ -25,7 +26,7 @@ func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 	t.Helper()
 	space, err := keys.NewSpace("test", "")
 	must(t, err)
-	e := &embeddedQuorum{t: t, keys: keysOf(space, "r", noPermit), quorum: &quorum{background: newBackground()}}
+	e := &embeddedQuorum{t: t, space: space, keys: keysOf(space, "r", noPermit), quorum: &quorum{background: newBackground()}}
 	for range masters {
 		server := miniredis.RunT(t)
 		client := dial(t, server.Addr())
@@ -103,4 +104,18 @@ func (e *embeddedQuorum) wantOnMasters(l *quorumLock, want int) {
 	if got != want {
 		e.t.Errorf("%d masters have the lock; want %d", got, want)
 	}
+}
+
+// openEmbedded returns a Manager on one embedded server, whose client has these hooks.
+func openEmbedded(t *testing.T, hooks ...redis.Hook) (*Manager, *miniredis.Miniredis) {
+	t.Helper()
+	server := miniredis.RunT(t)
+	client := dial(t, server.Addr())
+	for _, hook := range hooks {
+		client.AddHook(hook)
+	}
+	m, err := New(client, quiet(Options{}))
+	must(t, err)
+	closeLater(t, m)
+	return m, server
 }

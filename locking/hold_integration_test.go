@@ -20,28 +20,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-var (
-	aClaim = hold.Claim{Name: "r", ID: "first"}
-	aRun   = hold.Run{Namespace: "default", NamespaceID: "id", WorkflowID: "order-17", RunID: "run"}
-)
-
-// keep acquires the lock or a permit of a claim, and turns it into a hold.
-func keep(t *testing.T, m *Manager, c hold.Claim, opts ...Option) hold.Grant {
-	t.Helper()
-	g, err := m.holds().Keep(t.Context(), acquire(t, m, c.Name, opts...), c, aRun)
-	must(t, err)
-	return g
-}
-
-// checkHold checks a hold once.
-func checkHold(ctx context.Context, m *Manager, c hold.Claim, g hold.Grant) error {
-	lease, err := m.holds().Check(ctx, c, g)
-	if err != nil {
-		return err
-	}
-	return lease.Release(ctx)
-}
-
 // awaitCopies returns when this many masters have the hold.
 func awaitCopies(t *testing.T, m *Manager, g hold.Grant, masters int) {
 	t.Helper()

@@ -25,6 +25,20 @@ func (h commandHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.P
 	return func(ctx context.Context, cmds []redis.Cmder) error { return h(ctx, cmds, next) }
 }
 
+// failCommand replaces the reply to each command of this name with an error.
+func failCommand(name string, reply error) commandHook {
+	return func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		err := send(ctx, cmds)
+		for _, cmd := range cmds {
+			if cmd.Name() == name {
+				cmd.SetErr(reply)
+				err = reply
+			}
+		}
+		return err
+	}
+}
+
 // replyError is an error reply of Redis.
 type replyError string
 

@@ -272,3 +272,31 @@ func TestRelease(t *testing.T) {
 
 // releaseTimeout is the longest time that a release takes, according to its documentation.
 const releaseTimeout = 5 * time.Second
+
+func TestRenew_fails_if_the_lease_ends_before_the_confirmation_arrives(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		fake.latency["renew"] = 2 * time.Second
+		lease := acquire(t, m, "r", WithDeadline(time.Now().Add(time.Second)))
+		wantErr(t, lease.Renew(t.Context()), ErrNotHeld)
+	})
+}
+
+func TestRenew_with_a_late_reply_does_not_shorten_the_lease(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		fake.latency["renew"] = 2 * time.Second
+		lease := acquire(t, m, "r")
+		slow := make(chan error)
+		go func() { slow <- lease.Renew(t.Context()) }()
+		pause(time.Second)
+		fake.mu.Lock()
+		clear(fake.latency)
+		fake.mu.Unlock()
+		must(t, lease.Renew(t.Context()))
+
+		want := lease.Deadline()
+		must(t, <-slow)
+		if got := lease.Deadline(); !got.Equal(want) {
+			t.Errorf("got the deadline %v; want %v", got, want)
+		}
+	})
+}

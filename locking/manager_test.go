@@ -249,3 +249,14 @@ func samplesOf(t *testing.T, registry *prometheus.Registry, histogram string) ui
 	}
 	return 0
 }
+
+func TestOperations_of_an_operator_fail_after_Close(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
+		must(t, m.Close(t.Context()))
+		wantErr(t, m.ForceRelease(t.Context(), Held{Resource: "r", token: newToken()}), ErrClosed)
+		_, err := m.List(t.Context())
+		wantErr(t, err, ErrClosed)
+		_, err = m.GrantsIn(t.Context())
+		wantErr(t, err, ErrClosed)
+	})
+}

@@ -1,0 +1,53 @@
+package locking
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
+)
+
+func TestList_fails_if_it_cannot_read_a_lock(t *testing.T) {
+	t.Parallel()
+	m, _ := openEmbedded(t, failCommand("pttl", io.EOF))
+	acquire(t, m, "r")
+	_, err := m.List(t.Context())
+	wantErr(t, err, ErrUnavailable)
+}
+
+func TestList_omits_a_lock_that_is_released_after_the_scan_has_found_it(t *testing.T) {
+	t.Parallel()
+	var lease *Lease
+	m, _ := openEmbedded(t, commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		err := send(ctx, cmds)
+		if cmds[0].Name() == "scan" {
+			return cmp.Or(err, lease.Release(ctx))
+		}
+		return err
+	}))
+	lease = acquire(t, m, "r")
+	if held, err := m.List(t.Context()); len(held) != 0 || err != nil {
+		t.Errorf("got %+v, %v; want no lock", held, err)
+	}
+}
+
+func TestList_describes_the_holder_that_most_masters_have(t *testing.T) {
+	t.Parallel()
+	e := newEmbeddedQuorum(t, 3)
+	stale := newToken() + holder{By: "stale", At: 1}.text()
+	valid := newToken() + holder{By: holdHolder, At: 2, Hold: &hold.Run{RunID: "run"}}.text()
+	for i, value := range []string{stale, valid, valid} {
+		must(t, e.servers[i].Set(e.keys.lock, value))
+	}
+	held, err := e.list(t.Context(), e.space)
+	if err != nil || len(held) != 1 || held[0].Holder != holdHolder || held[0].RunID != "run" || held[0].Masters != 2 {
+		t.Fatalf("got %+v, %v; want the hold of the run, on two masters", held, err)
+	}
+	if held[0].Waiters != -1 {
+		t.Errorf("got %d waiters; want -1, because the embedded server has no CLIENT LIST", held[0].Waiters)
+	}
+}
