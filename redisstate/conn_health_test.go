@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -89,4 +90,13 @@ func TestHealth_notices_errors_of_ordinary_commands(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+func TestHealth_reports_that_access_is_denied(t *testing.T) {
+	t.Parallel()
+	o := quiet()
+	o.Client = newDeniedClient(t)
+	health := connect(t, o).Health()
+	health.Start()
+	testinfra.Eventually(t, "the status shows the denial", func() bool { return health.Status().Denied })
 }

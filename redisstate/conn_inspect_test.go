@@ -2,6 +2,7 @@ package redisstate
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -85,5 +86,23 @@ func TestInspect_rejects_a_Cluster_node_and_a_Sentinel_of_Valkey(t *testing.T) {
 	report, err := inspectMode("standalone")
 	if err != nil || report.Nodes[0].Mode != "standalone" {
 		t.Errorf("got %+v, %v; want a standalone node", report, err)
+	}
+}
+
+func TestInspect_warns_of_missing_persistence_and_unassigned_slots(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		info, finding string
+		want          bool
+	}{
+		{info: "aof_enabled:0", finding: "no append-only file", want: true},
+		{info: "aof_enabled:1", finding: "no append-only file"},
+		{info: "cluster_slots_assigned:16000", finding: "slots have a master", want: true},
+		{info: "cluster_slots_assigned:16384", finding: "slots have a master"},
+	} {
+		report, err := inspect(t, "redis_version:7.0.0\r\nrole:master\r\n"+test.info+"\r\n")
+		if err != nil || strings.Contains(fmt.Sprint(report.Findings), test.finding) != test.want {
+			t.Errorf("%s: got %v, %v; want %q among them: %t", test.info, report.Findings, err, test.finding, test.want)
+		}
 	}
 }

@@ -121,3 +121,12 @@ func TestConnect_does_not_look_up_the_host(t *testing.T) {
 		t.Errorf("got the type of endpoint %q; want none", got)
 	}
 }
+
+func TestClose_succeeds_if_the_application_has_closed_the_client(t *testing.T) {
+	t.Parallel()
+	o := quiet()
+	o.URL = "redis://" + newServer(t).Addr()
+	conn := connect(t, o)
+	must(t, conn.Client().Close())
+	must(t, conn.Close())
+}

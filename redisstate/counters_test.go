@@ -1,6 +1,7 @@
 package redisstate
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -10,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/outage"
 )
 
 func newCounters(t *testing.T, client redis.UniversalClient) *Counters {
@@ -112,5 +115,21 @@ func TestCounters_reject_invalid_names_and_numbers(t *testing.T) {
 	}
 	if now, err := c.Snapshot(ctx); err != nil || len(now.Counters) != 3 || now.Counters["kept"] != 1 || len(now.Gauges) != 0 {
 		t.Errorf("got %v, %v; want three counters and no gauge", now, err)
+	}
+}
+
+func TestCounters_do_not_count_again_after_a_wait_for_an_outage(t *testing.T) {
+	t.Parallel()
+	dialer := &lossyDialer{drop: everyThird("hincrby")}
+	c := newCounters(t, dialer.newClient(t, newServer(t).Addr()))
+	ctx := outage.NewContext(t.Context(), func(context.Context, error) bool { return true })
+	const calls = 3
+	for range calls {
+		if _, err := c.Incr(ctx, "n", 1); err != nil {
+			wantError(t, "a lost reply", err, ErrOutcomeUnknown)
+		}
+	}
+	if now, err := c.Snapshot(t.Context()); err != nil || now.Counters["n"] != calls {
+		t.Errorf("got %v, %v; want %d", now, err, calls)
 	}
 }

@@ -1,8 +1,10 @@
 package redisstate
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 )
@@ -25,6 +27,7 @@ func TestReads_return_readable_configs_and_errors_for_damaged_ones(t *testing.T)
 	}
 	for key, want := range map[Key]error{
 		ID("text"): ErrCorrupt, ID("cut"): ErrCorrupt, ID("newer"): ErrNewerFormat, old: ErrCorrupt, ID("list"): ErrWrongType,
+		{ID: "text", Digest: good.Digest}: ErrCorrupt,
 	} {
 		_, err := s.Get(t.Context(), key)
 		wantError(t, key.ID, err, want, `(config "`+key.ID+`")`)
@@ -97,4 +100,36 @@ func TestCounters_report_invalid_numbers(t *testing.T) {
 	if _, err := c.Incr(ctx, "good", 1); !errors.Is(err, ErrWrongType) || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("got %v; want only ErrWrongType", err)
 	}
+}
+
+func TestGauges_report_invalid_numbers(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	c := newCounters(t, newClient(t, server))
+	for _, text := range []string{"text", "nan", "inf"} {
+		server.HSet(c.space.Gauges(), "bad", text)
+		wantError(t, text, errorOf(c.Snapshot(t.Context())), ErrCorrupt)
+	}
+}
+
+func TestMetadata_with_a_malformed_TTL_is_corrupt(t *testing.T) {
+	t.Parallel()
+	r := newRawRedis(t)
+	s := r.openStore(Options{})
+	for name, body := range map[string][]byte{"truncated": {0x80}, "huge": binary.AppendUvarint(nil, math.MaxUint64)} {
+		must(t, r.server.Set(s.space.Metadata(name), string(s.envelope.Seal(metadataFamily, name, body))))
+		wantError(t, name, errorOf(s.Metadata(t.Context(), name)), ErrCorrupt)
+	}
+}
+
+func TestSet_does_not_replace_a_previous_version_with_a_damaged_copy(t *testing.T) {
+	t.Parallel()
+	r := newRawRedis(t)
+	s := r.openStore(Options{NearCacheBytes: noNearCache})
+	ref := r.set(s, "a", 1)
+	raw := r.raw("a")
+	r.set(s, "a", 2)
+	r.setRaw("a", raw[:len(raw)-1]+"7")
+	r.set(s, "a", 3)
+	r.wantConfig(s, ref.Key(), "1")
 }

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/connection/outage"
 )
 
 // allTypes has one value of each type that uses Redis, all on one client.
@@ -223,4 +226,34 @@ func TestNotFound_names_the_missing_key(t *testing.T) {
 			t.Errorf("got %v; want at most 500 bytes, and no character cut in two", err)
 		}
 	}
+}
+
+func TestCalls_are_retried_after_a_wait_for_an_outage(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, newServer(t))
+	down := outageOf(client)
+	down.Store(true)
+	ctx := outage.NewContext(t.Context(), func(context.Context, error) bool { return down.Swap(false) })
+	must(t, errorOf(newStore(t, client, quiet()).Set(ctx, Entry{ID: "a", Value: 1})))
+}
+
+func TestCalls_without_names_do_nothing(t *testing.T) {
+	t.Parallel()
+	a := newAllTypes(t, newReplyingClient(t, errLoading))
+	must(t, a.counters.Delete(t.Context()))
+	must(t, a.session.Delete(t.Context()))
+	must(t, a.session.SetMany(t.Context(), nil))
+}
+
+func TestCalls_are_retried_after_an_unknown_error_reply(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, newServer(t))
+	var hasFailed atomic.Bool
+	client.AddHook(hook{before: func([]redis.Cmder) error {
+		if hasFailed.Swap(true) {
+			return nil
+		}
+		return replyError("ERR a reply of an unfamiliar proxy")
+	}})
+	save(t, newStore(t, client, quiet()), Entry{ID: "a", Value: 1})
 }

@@ -264,3 +264,27 @@ func TestExtend_reaches_the_configs_beyond_the_first_batch(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstRead_raises_a_short_TTL_to_the_minimum(t *testing.T) {
+	t.Parallel()
+	r := newRawRedis(t)
+	save(t, r.openStore(Options{}), Entry{ID: "a", Value: 1, TTL: time.Hour - time.Second})
+	reader := r.openStore(Options{})
+	reader.minTTL = time.Hour
+	readAndExtend(reader, func() { r.wantConfig(reader, ID("a"), "1") })
+	if ttl := r.server.TTL(reader.space.Config("a")); ttl != time.Hour {
+		t.Errorf("got a TTL of %v; want 1h", ttl)
+	}
+}
+
+func TestFixedTTL_keeps_reads_from_extending_a_config(t *testing.T) {
+	t.Parallel()
+	r := newRawRedis(t)
+	save(t, r.openStore(Options{}), Entry{ID: "a", Value: 1, TTL: 2 * time.Hour})
+	r.server.FastForward(time.Hour)
+	reader := r.openStore(Options{FixedTTL: true})
+	readAndExtend(reader, func() { r.wantConfig(reader, ID("a"), "1") })
+	if ttl := r.server.TTL(reader.space.Config("a")); ttl != time.Hour {
+		t.Errorf("got a TTL of %v; want 1h", ttl)
+	}
+}

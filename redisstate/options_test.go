@@ -31,6 +31,7 @@ func TestValidate_errors_name_the_option(t *testing.T) {
 		"negative TTL":        {Options{URL: "embedded://", TTL: -time.Second}, "TTL"},
 		"tiny TTL":            {Options{URL: "embedded://", TTL: time.Microsecond}, "TTL"},
 		"negative size":       {Options{URL: "embedded://", MaxConfigBytes: -1}, "MaxConfigBytes"},
+		"tiny memory":         {Options{URL: "embedded://", MaxMemory: 2}, "MaxMemory"},
 		"huge size":           {Options{URL: "embedded://", MaxConfigBytes: 1 << 30}, "MaxConfigBytes"},
 		"negative timeout":    {Options{URL: "redis://h", ReadTimeout: -1}, "ReadTimeout"},
 		"timeout in the URL":  {Options{URL: "redis://h?dial_timeout=3"}, "dial_timeout is malformed; use a duration with a unit"},
@@ -207,5 +208,50 @@ func TestOptions_print_no_secrets(t *testing.T) {
 	}
 	if text := fmt.Sprint(Options{URL: "redis://" + canary + "@:bad:"}); strings.Contains(text, canary) {
 		t.Errorf("invalid URL: got the secret in %s", text)
+	}
+}
+
+func TestValidate_accepts_unusual_TLS_settings(t *testing.T) {
+	t.Parallel()
+	ownCheck := &tls.Config{InsecureSkipVerify: true, VerifyConnection: func(tls.ConnectionState) error { return nil }}
+	for name, o := range map[string]Options{
+		"TLS is explicitly off":           {URL: "redis://h", TLS: TLSOptions{Mode: TLSOff}},
+		"a Unix socket ignores the files": {URL: "unix:///redis.sock", TLS: TLSOptions{CAFile: "x"}},
+		"the program verifies the server": {URL: "rediss://h", TLS: TLSOptions{Config: ownCheck}},
+	} {
+		if err := o.Validate(); err != nil {
+			t.Errorf("%s: got %v; want no error", name, err)
+		}
+	}
+}
+
+func TestConnect_rejects_half_of_a_client_certificate(t *testing.T) {
+	t.Parallel()
+	for name, half := range map[string]TLSOptions{"no key": {CertFile: "client.crt"}, "no certificate": {KeyFile: "client.key"}} {
+		o := quiet()
+		o.URL, o.TLS = "rediss://"+unusedAddress(t), half
+		wantError(t, name, errorOf(Connect(t.Context(), o)), ErrInvalidOptions, "TLS.KeyFile")
+	}
+}
+
+func TestAt_does_not_give_the_password_to_another_user(t *testing.T) {
+	t.Parallel()
+	if o := (Options{Username: "configs", Password: "secret"}).At("redis://locks:@h"); o.Username != "" || o.Password != "" {
+		t.Errorf("got the user %q with a password of %d bytes; want neither", o.Username, len(o.Password))
+	}
+}
+
+func TestNewCache_rejects_a_client_with_only_ReadOnly(t *testing.T) {
+	t.Parallel()
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{unusedAddress(t)}, ReadOnly: true})
+	t.Cleanup(func() { _ = client.Close() })
+	_, err := NewCache(client, CacheOptions[parts]{Kind: "k", Load: newRows().load}, quiet())
+	wantError(t, "ReadOnly", err, ErrInvalidOptions, "reads from replicas")
+}
+
+func TestTLS_is_not_used_on_a_Unix_socket(t *testing.T) {
+	t.Parallel()
+	if (TLSOptions{Mode: TLSOn}).enabled(redisurl.Target{Kind: redisurl.UnixSocket}) {
+		t.Error("TLS is on; want it off")
 	}
 }

@@ -3,15 +3,18 @@ package redisstate
 import (
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/compozy/temporal-redis/internal/bridge/configctx"
 	"github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
@@ -219,4 +222,26 @@ func TestSource_does_not_read_back_what_it_has_saved(t *testing.T) {
 	if before != 1 || sent.count("get") != 1 {
 		t.Errorf("got the requests %v; want one GET, before the load", sent.requests)
 	}
+}
+
+func TestGetMany_reports_that_the_Source_has_other_content(t *testing.T) {
+	t.Parallel()
+	source := SourceFunc(func(context.Context, Key) (Entry, error) { return Entry{Value: 1}, nil })
+	s := newStore(t, newClient(t, newServer(t)), Options{Source: source})
+	wantError(t, "get many", errorOf(s.GetMany(t.Context(), unknownVersion("a"))), ErrSourceMismatch)
+}
+
+func TestSource_of_an_attempt_fails_with_its_own_error_or_at_its_timeout(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newClient(t, newServer(t)), Options{Source: SourceFunc(func(ctx context.Context, key Key) (Entry, error) {
+		if key.ID == "hangs" {
+			<-ctx.Done()
+		}
+		return Entry{ID: "unfinished"}, io.ErrUnexpectedEOF
+	})})
+	get := func(id string, timeout time.Duration) error {
+		return errorOf(s.Get(context.WithValue(t.Context(), configctx.SourceTimeout{}, timeout), ID(id)))
+	}
+	wantError(t, "an error", get("fails", time.Hour), io.ErrUnexpectedEOF)
+	wantError(t, "a timeout", get("hangs", time.Millisecond), ErrSourceFailed, "has not returned within 1ms")
 }

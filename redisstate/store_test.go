@@ -159,3 +159,46 @@ func TestGetMany_reads_large_configs_in_several_pipelines(t *testing.T) {
 		t.Errorf("got up to %d bytes in one pipeline; want at most %d", most, bound)
 	}
 }
+
+func TestSet_rejects_a_nil_pointer(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newClient(t, newServer(t)), quiet())
+	wantError(t, "a nil pointer", errorOf(s.Set(t.Context(), Entry{ID: "a", Value: (*doc)(nil)})), ErrInvalidValue)
+}
+
+func TestNear_has_what_Set_and_Add_have_saved(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newClient(t, newServer(t)), quiet())
+	added := Entry{ID: "a", Value: 1}
+	must(t, errorOf(s.Add(t.Context(), added)))
+	first, err := s.RefOf(added)
+	must(t, err)
+	second := save(t, s, Entry{ID: "a", Value: 2})[0]
+	if !s.Near(first.Key()) || !s.Near(second.Key()) {
+		t.Errorf("got %t after Add, and %t after Set has overwritten the id; want both", s.Near(first.Key()), s.Near(second.Key()))
+	}
+}
+
+func TestScan_can_be_left_early_and_rejects_a_prefix_that_is_too_long(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newClient(t, newServer(t)), quiet())
+	save(t, s, Entry{ID: "a", Value: 1}, Entry{ID: "b", Value: 2})
+	for _, err := range s.Scan(t.Context(), Scope{}) {
+		must(t, err)
+		break // The runtime panics if Scan continues.
+	}
+	wantError(t, "a long prefix", errorOf(s.Count(t.Context(), Scope{Prefix: strings.Repeat("a", 2000)})), ErrInvalidKey)
+}
+
+func TestTTL_is_negative_if_one_copy_of_the_content_never_expires(t *testing.T) {
+	t.Parallel()
+	r := newRawRedis(t)
+	s := r.openStore(Options{})
+	r.set(s, "a", 1)
+	r.set(s, "a", 2)
+	ref := r.set(s, "a", 1) // It is now both the current content and a previous version.
+	must(t, s.client.Persist(t.Context(), s.space.Config("a")).Err())
+	if ttl, err := s.TTL(t.Context(), ref.Key()); ttl >= 0 || err != nil {
+		t.Errorf("got %v, %v; want a negative TTL", ttl, err)
+	}
+}

@@ -2,7 +2,9 @@ package redisstate
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -97,4 +99,63 @@ func TestStore_lists_a_previous_version_for_its_last_workflow(t *testing.T) {
 			t.Errorf("%s: after its last workflow was deleted: got %v; want ErrNotFound", name, err)
 		}
 	}
+}
+
+func TestSet_does_not_overwrite_content_that_it_could_not_keep(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	reader := newStore(t, newClient(t, server), Options{NearCacheBytes: noNearCache})
+	ref := save(t, reader, Entry{ID: "a", Value: 1})[0]
+	client := newClient(t, server)
+	client.AddHook(hook{before: func(cmds []redis.Cmder) error {
+		if strings.Contains(fmt.Sprint(cmds), configName(reader.space, ref.Key())) {
+			return errLoading
+		}
+		return nil
+	}})
+	wantError(t, "set", errorOf(newStore(t, client, quiet()).Set(t.Context(), Entry{ID: "a", Value: 2})), ErrUnavailable)
+	must(t, errorOf(reader.Get(t.Context(), ref.Key())))
+}
+
+func TestSet_splits_what_does_not_fit_into_one_pipeline(t *testing.T) {
+	t.Parallel()
+	raw := make([]byte, maxWriteBytes+1)
+	for name, test := range map[string]struct{ entries, bytesEach, want int }{
+		"many entries":            {entries: maxBatch + 1, bytesEach: 1, want: maxBatch},
+		"large entries":           {entries: 3, bytesEach: maxWriteBytes / 2, want: 2},
+		"entries above the limit": {entries: 2, bytesEach: maxWriteBytes + 1, want: 1},
+	} {
+		var writes []*configWrite
+		for i := range test.entries {
+			writes = append(writes, &configWrite{Config: Config{Ref: Ref{ID: strconv.Itoa(i)}}, raw: raw[:test.bytesEach]})
+		}
+		if got := len(nextPipeline(writes)); got != test.want {
+			t.Errorf("%s: got %d in the first pipeline; want %d", name, got, test.want)
+		}
+	}
+}
+
+func TestSet_of_the_same_content_with_a_longer_TTL_applies_to_later_extensions(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	s := newStore(t, newClient(t, server), Options{NearCacheBytes: noNearCache})
+	save(t, s, Entry{ID: "a", Value: 1, TTL: time.Hour})
+	save(t, s, Entry{ID: "a", Value: 1, TTL: 10 * time.Hour})
+	server.FastForward(5 * time.Hour)
+	wantCount(t, 1)(s.Extend(t.Context(), 0, ID("a")))
+	if ttl, err := s.TTL(t.Context(), ID("a")); ttl != 10*time.Hour || err != nil {
+		t.Errorf("got %v, %v; want 10h", ttl, err)
+	}
+}
+
+func TestSet_lists_an_extended_config_for_its_new_workflow_until_it_expires(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	s := newStore(t, newClient(t, server), quiet())
+	save(t, s, Entry{ID: "a", Workflow: "old", Value: 1, TTL: time.Hour})
+	wantCount(t, 1)(s.Extend(t.Context(), 100*time.Hour, ID("a")))
+	save(t, s, Entry{ID: "a", Workflow: "new", Value: 1, TTL: time.Hour})
+	server.FastForward(99 * time.Hour)
+	setClockAhead(s, 99*time.Hour)
+	wantListed(t, s, "new", 1)
 }

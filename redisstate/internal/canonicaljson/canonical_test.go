@@ -3,6 +3,7 @@ package canonicaljson
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"math/rand/v2"
 	"reflect"
 	"strings"
@@ -156,6 +157,15 @@ func TestCanonical_sorts_large_and_small_objects_inside_each_other(t *testing.T)
 		want, _ := json.Marshal(value) // it sorts the keys of maps
 		if got, err := Of(text); !bytes.Equal(got, want) {
 			t.Fatalf("got %s, %v; want %s", got, err, want)
+		}
+	}
+}
+
+func TestCanonicalForm_needs_valid_UTF8(t *testing.T) {
+	t.Parallel()
+	for name, of := range map[string]func([]byte) ([]byte, error){"Of": Of, "OfMarshaled": OfMarshaled} {
+		if got, err := of([]byte("\"caf\xe9\"")); !errors.Is(err, errNotUTF8) {
+			t.Errorf("%s: got %q, %v; want %v", name, got, err, errNotUTF8)
 		}
 	}
 }

@@ -23,6 +23,12 @@ type node struct {
 	In     any
 }
 
+// opaqueError chooses to marshal itself without its text.
+type opaqueError struct{ Text string }
+
+func (e opaqueError) Error() string              { return e.Text }
+func (opaqueError) MarshalJSON() ([]byte, error) { return []byte("{}"), nil }
+
 func TestRejected_names_path_type_and_remedy(t *testing.T) {
 	t.Parallel()
 	type yamlMap = map[any]any
@@ -77,15 +83,19 @@ func TestLost_finds_what_is_missing_in_the_JSON(t *testing.T) {
 		"an error":              {map[string]any{"last": errors.New("away")}, "[key 1 of 1] (errors.errorString) has only fields that"},
 		"a message in a struct": {node{In: hidden}, "In (dynamicpb.Message) has only fields that"},
 
-		"that message alone":      {value: hidden},
-		"an empty message":        {value: node{In: used}},
-		"a copy of it":            {value: reflect.ValueOf(used).Elem().Interface()},
-		"bytes":                   {value: struct{ Raw []byte }{[]byte(bad)}},
-		"a replacement character": {value: loop},
-		"an escaped U+FFFD":       {value: node{In: json.RawMessage(`{"Text":"from \ufffd elsewhere"}`), Parent: loop}},
-		"an unexported field":     {value: struct{ hidden, Text string }{bad, "\uFFFD \\ufffd"}},
-		"a text like an escape":   {value: `\ufffd`},
-		"empty objects":           {value: map[string]any{"a": struct{}{}, "b": map[string]int{}, "c": node{}}},
+		"that message alone":            {value: hidden},
+		"an empty message":              {value: node{In: used}},
+		"a copy of it":                  {value: reflect.ValueOf(used).Elem().Interface()},
+		"bytes":                         {value: struct{ Raw []byte }{[]byte(bad)}},
+		"a replacement character":       {value: loop},
+		"an escaped U+FFFD":             {value: node{In: json.RawMessage(`{"Text":"from \ufffd elsewhere"}`), Parent: loop}},
+		"an unexported field":           {value: struct{ hidden, Text string }{bad, "\uFFFD \\ufffd"}},
+		"a string in its own encoding":  {value: []any{hexText(bad), struct{}{}}},
+		"a struct in its own encoding":  {value: &opaqueError{Text: bad}},
+		"an error without content":      {value: node{In: errors.New("")}},
+		"an error with exported fields": {value: []any{&json.SyntaxError{Offset: 1}, struct{}{}}},
+		"a text like an escape":         {value: `\ufffd`},
+		"empty objects":                 {value: map[string]any{"a": struct{}{}, "b": map[string]int{}, "c": node{}}},
 	} {
 		made, err := Marshal(test.value)
 		if err != nil {

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"reflect"
 	"testing"
+
+	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 func TestUnmarshal_decodes_bytes_as_encoding_json_does(t *testing.T) {
@@ -17,5 +19,33 @@ func TestUnmarshal_decodes_bytes_as_encoding_json_does(t *testing.T) {
 		if !reflect.DeepEqual(got, want) || (err == nil) != (wantErr == nil) {
 			t.Errorf("%s: got %#v, %v; want %#v, %v", text, got, err, want, wantErr)
 		}
+	}
+}
+
+func TestUnmarshal_returns_an_error_for_a_target_that_it_cannot_set(t *testing.T) {
+	t.Parallel()
+	for _, target := range []any{nil, "no pointer", (*[]byte)(nil), (**wrapperspb.StringValue)(nil)} {
+		if err := Unmarshal([]byte(`"YQ=="`), target); err == nil {
+			t.Errorf("%T: got no error", target)
+		}
+	}
+}
+
+func TestMarshal_keeps_the_fields_beside_an_embedded_message(t *testing.T) {
+	t.Parallel()
+	type labeled struct {
+		*wrapperspb.StringValue
+		Label string
+	}
+	const want = `{"value":"a","Label":"b"}`
+	if got, err := Marshal(labeled{wrapperspb.String("a"), "b"}); err != nil || string(got) != want {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
+}
+
+func TestMarshal_writes_a_nil_message_as_null(t *testing.T) {
+	t.Parallel()
+	if got, err := Marshal((*wrapperspb.StringValue)(nil)); err != nil || string(got) != "null" {
+		t.Errorf("got %s, %v; want null", got, err)
 	}
 }

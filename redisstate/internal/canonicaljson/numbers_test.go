@@ -70,3 +70,25 @@ func TestUnmarshal_into_a_non_empty_value_keeps_every_digit(t *testing.T) {
 		t.Errorf("got %#v; want %s in ID, Ref and Own, and the rest unchanged", n, want)
 	}
 }
+
+// ownNumber decodes itself, and always keeps the text of the number.
+type ownNumber struct{ Value any }
+
+func (n *ownNumber) UnmarshalJSON(text []byte) error {
+	n.Value = json.Number(text)
+	return nil
+}
+
+func TestUnmarshal_of_a_long_number_leaves_the_other_fields_alone(t *testing.T) {
+	t.Parallel()
+	type fields struct {
+		Long, Null any
+		Pointer    *int
+		Own        ownNumber
+	}
+	var got fields
+	err := Unmarshal([]byte(`{"Long":9007199254740993,"Null":null,"Pointer":null,"Own":1}`), &got)
+	if want := (fields{Long: json.Number("9007199254740993"), Own: ownNumber{json.Number("1")}}); err != nil || got != want {
+		t.Errorf("got %#v, %v; want %#v", got, err, want)
+	}
+}
