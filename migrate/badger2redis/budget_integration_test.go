@@ -145,3 +145,24 @@ func TestVerify_finds_what_Redis_has_evicted_under_an_unknown_limit(t *testing.T
 	got.wantStdout("configs   540 copied")
 	got.wantStderr("Redis has lost entries")
 }
+
+func TestBudget_follows_a_master_that_changes_during_the_copy(t *testing.T) {
+	t.Parallel()
+	redis, _ := startServer(t, redistest.WithConfig("maxmemory", "4mb"))
+	to, err := openDestination(t.Context(), redisstate.Options{URL: redis.url, Namespace: defaultNamespace})
+	must(t, err)
+	defer func() { must(t, to.close()) }()
+	room, err := newBudget(t.Context(), to)
+	must(t, err)
+	for _, raised := range []string{"0", "40mb"} {
+		must(t, redis.client.ConfigSet(t.Context(), "maxmemory", raised).Err())
+		redis.fillTo(5 << 20)
+		must(t, room.checkUse(t.Context()))
+	}
+
+	clear(room.masters) // After a failover, the budget does not know the master's address.
+	must(t, room.checkUse(t.Context()))
+	if err := room.add(t.Context(), entry{key: "a"}, 1); err == nil {
+		t.Error("the budget has counted an entry for an unknown master; want an error")
+	}
+}

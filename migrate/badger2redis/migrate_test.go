@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"io"
 	"os"
@@ -233,4 +234,54 @@ func TestNewest_selects_by_the_last_write(t *testing.T) {
 		}
 		redis.migrate("--newest", "1000", dir).wantStdout("configs   19 copied, 3 skipped")
 	}
+}
+
+func TestVerify_fails_if_Redis_has_other_content_than_was_copied(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		configs, metadata counts
+		want              bool
+	}{
+		"a copied config differs":       {configs: counts{Copied: 1, Different: 1}, want: true},
+		"copied metadata differs":       {metadata: counts{Copied: 1, Different: 1}, want: true},
+		"a copied config is missing":    {configs: counts{Copied: 1, Missing: 1}, want: true},
+		"only a skipped config differs": {configs: counts{Skipped: 1, Different: 1}},
+	} {
+		r := report{Configs: test.configs, Metadata: test.metadata}
+		if got := r.needsAttention(settings{verify: true}); got != test.want {
+			t.Errorf("%s: fails: %t; want %t", name, got, test.want)
+		}
+	}
+}
+
+func TestVerify_does_not_hide_an_error_of_the_copy(t *testing.T) {
+	t.Parallel()
+	got := startWithNewerEntries(t).migrate("--verify", "--on-conflict", onConflictFail, writeOldStore(t))
+	got.wantCode(exitFailed)
+	got.wantStderr(errConflict.Error())
+}
+
+func TestMigrate_copies_empty_metadata(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	db := openBadger(t, dir)
+	write(t, db, metadataPrefix+"empty", "")
+	must(t, db.Close())
+	redis, _ := startEmbedded(t)
+	got := redis.migrate("--json", dir)
+	got.wantCode(exitOK)
+	wantCounts(t, "metadata", got.report().Metadata, counts{Copied: 1})
+}
+
+func TestEntry_that_expires_during_the_run_is_neither_copied_nor_missing(t *testing.T) {
+	t.Parallel()
+	expired := entry{key: "a", value: []byte("{}"), expires: time.Now().Add(-time.Second)}
+	must(t, visitBatch(t.Context(), []entry{expired}, nil, nil, func(_ context.Context, configs []entry) error {
+		if len(configs) > 0 {
+			t.Errorf("got %+v to copy; want nothing", configs)
+		}
+		return nil
+	}))
+	const found, same = false, false
+	wantCounts(t, "configs", resultOf(expired, found, same), counts{})
 }
