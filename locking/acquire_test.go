@@ -294,3 +294,14 @@ func TestWaiting_has_no_time_if_the_holder_is_unknown(t *testing.T) {
 		}
 	})
 }
+
+func TestWaiter_for_a_large_limit_shares_searches_except_for_its_last_request(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		refusing := &refusingMasters{fakeMasters: fake}
+		m.masters = refusing
+		wantErr(t, <-acquireAsync(t.Context(), m, "r", WithPlaces(2*largeLimit)), ErrNotAcquired)
+		if got := refusing.searches; got[0].sharedKey != "" || got[1].sharedKey == "" || got[len(got)-1].sharedKey != "" {
+			t.Errorf("got the requests %+v; want shared searches only between the first and the last", got)
+		}
+	})
+}

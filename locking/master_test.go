@@ -1,11 +1,14 @@
 package locking
 
 import (
+	"errors"
 	"io"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 // wrappedClient is a client of the application's own type, whose connections the package can neither see nor copy.
@@ -63,4 +66,15 @@ func TestWaiters_of_a_limit_block_on_one_master_that_responds(t *testing.T) {
 			t.Fatalf("permit %d has the silent master, or another one than permit 1", permit)
 		}
 	}
+}
+
+func TestClose_closes_the_clients_that_the_Manager_has_created(t *testing.T) {
+	t.Parallel()
+	m, _ := openEmbedded(t)
+	must(t, m.Close(t.Context()))
+	only := m.masters.(*quorum).masters[0]
+	for _, own := range []redis.UniversalClient{only.waiting, only.renewer.spare} {
+		testinfra.Eventually(t, "the client is closed", func() bool { return errors.Is(own.Ping(t.Context()).Err(), redis.ErrClosed) })
+	}
+	must(t, only.client.Ping(t.Context()).Err())
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
 
+	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
@@ -129,4 +130,17 @@ func TestClose_succeeds_if_the_application_has_closed_the_client(t *testing.T) {
 	conn := connect(t, o)
 	must(t, conn.Client().Close())
 	must(t, conn.Close())
+}
+
+func TestConn_recognizes_the_deployment_of_the_applications_client(t *testing.T) {
+	t.Parallel()
+	for want, client := range map[redisurl.Kind]*redis.Client{
+		redisurl.Sentinel:   redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "m", SentinelAddrs: []string{unusedAddress(t)}}),
+		redisurl.UnixSocket: redis.NewClient(&redis.Options{Network: "unix", Addr: t.TempDir() + "/redis.sock"}),
+	} {
+		if got := kindOf(client); got != want {
+			t.Errorf("got %s; want %s", got, want)
+		}
+		must(t, client.Close())
+	}
 }

@@ -49,3 +49,12 @@ func TestMarshal_writes_a_nil_message_as_null(t *testing.T) {
 		t.Errorf("got %s, %v; want null", got, err)
 	}
 }
+
+func TestUnmarshal_fills_the_message_that_its_target_already_points_to(t *testing.T) {
+	t.Parallel()
+	message := new(wrapperspb.StringValue)
+	target := message
+	if err := Unmarshal([]byte(`{"value":"a"}`), &target); err != nil || message.GetValue() != "a" {
+		t.Errorf("got %v, %v; want the value in the existing message", message, err)
+	}
+}
