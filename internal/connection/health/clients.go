@@ -30,7 +30,6 @@ type clients struct {
 	traffic   *connector // connects the monitored client
 
 	own         redis.UniversalClient // only for probes; nil until the next probe creates it
-	ownWasSpare bool                  // own came from the spare, so handshakes are known to be slow
 	spare       *connector            // nil unless probes time out
 	spareResult *result               // the spare's last result when the current probe started; may be nil
 }
@@ -63,13 +62,15 @@ func (c *clients) choose(ctx context.Context) (context.Context, redis.UniversalC
 // prepareNext prepares the clients for the next probe, after a probe with the result r. lastFailure is the reason in
 // the Monitor's status, which does not include r yet.
 func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
-	// Requests for locks have short deadlines too, so the monitored client may need the same help as the probes.
-	usesMonitored := c.own == nil
-	if (usesMonitored || c.ownWasSpare) && lastFailure == rediserr.ReasonTimeout {
-		c.traffic.start()
-	}
-	if usesMonitored {
+	hadTimeout := lastFailure == rediserr.ReasonTimeout
+	if c.own == nil { // probes use the monitored client, so a connector must not occupy its only connection
+		if hadTimeout && !hasOneConnection(c.monitored) {
+			c.traffic.start()
+		}
 		return
+	}
+	if hadTimeout && r.usable { // the deadlines of requests for locks may be too short for a handshake too
+		c.traffic.start()
 	}
 
 	reason := rediserr.ReasonOf(r.err)
@@ -81,7 +82,7 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	switch {
 	case reason == rediserr.ReasonTimeout && c.spareResult.isBetterThan(r):
 		_ = c.closeOwn()
-		c.own, c.ownWasSpare = c.takeSpare(), true
+		c.own = c.takeSpare()
 	case reason == rediserr.ReasonTimeout:
 		c.connectSpare(r)
 	case !reason.AboutConnection():
@@ -126,8 +127,19 @@ func (c *clients) closeOwn() error {
 		return nil
 	}
 	err := c.own.Close()
-	c.own, c.ownWasSpare = nil, false
+	c.own = nil
 	return err
+}
+
+// hasOneConnection reports whether a client can have only one connection to each server.
+func hasOneConnection(client redis.UniversalClient) bool {
+	switch client := client.(type) {
+	case *redis.Client:
+		return client.Options().PoolSize == 1 || client.Options().MaxActiveConns == 1
+	case *redis.ClusterClient:
+		return client.Options().PoolSize == 1 || client.Options().MaxActiveConns == 1
+	}
+	return false
 }
 
 // setProbeOptions sets short timeouts and a small pool.

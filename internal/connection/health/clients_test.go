@@ -181,14 +181,49 @@ func TestClients_take_over_only_an_idle_spare_that_has_reached_more_masters(t *t
 		c.choose(t.Context())
 		c.spare.last.Store(&ofSpare) // during the probe, so Redis may just have recovered
 		c.prepareNext(oneMasterHangs, rediserr.ReasonTimeout)
-		if c.ownWasSpare || c.spare.isBusy.Load() == isBetter {
+		if c.spare == nil || c.spare.isBusy.Load() == isBetter {
 			t.Fatalf("%+v: want a spare that tries again only if it has not done better", ofSpare)
 		}
 		c.choose(t.Context())
 		c.prepareNext(oneMasterHangs, rediserr.ReasonTimeout)
-		if c.ownWasSpare != isBetter {
-			t.Errorf("%+v: the probes use the spare: %t; want %t", ofSpare, c.ownWasSpare, isBetter)
+		if isTaken := c.spare == nil; isTaken != isBetter {
+			t.Errorf("%+v: the probes use the spare: %t; want %t", ofSpare, isTaken, isBetter)
 		}
 		_ = c.close()
+	}
+}
+
+func TestClients_connect_the_monitored_client_only_where_that_delays_no_recovery(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		isHost, isHealthy  bool
+		poolSize, maxConns int
+		probe              result
+		want               bool
+	}{
+		"only the traffic times out": {probe: succeeds, want: true},
+		"nothing has failed":         {probe: succeeds, isHealthy: true},
+		"Redis hangs":                {probe: timesOut},
+		"the application's client":   {isHost: true, probe: timesOut, want: true},
+		"it has no failure":          {isHost: true, probe: succeeds, isHealthy: true},
+		"it has a pool of one":       {isHost: true, poolSize: 1, probe: timesOut},
+		"it has a maximum of one":    {isHost: true, maxConns: 1, probe: timesOut},
+	} {
+		options := redis.UniversalOptions{Addrs: []string{silentServer(t)}, ReadTimeout: time.Hour, PoolSize: test.poolSize, MaxActiveConns: test.maxConns}
+		for _, client := range []redis.UniversalClient{redis.NewClient(options.Simple()), redis.NewClusterClient(options.Cluster())} {
+			o, lastFailure := testOptions(t), rediserr.ReasonTimeout
+			o.Host = test.isHost
+			if test.isHealthy {
+				lastFailure = rediserr.ReasonNone
+			}
+			c := newClients(client, o)
+			c.choose(t.Context())
+			c.prepareNext(test.probe, lastFailure)
+			if got := c.traffic.isBusy.Load(); got != test.want {
+				t.Errorf("%s: the %T connects: %t; want %t", name, client, got, test.want)
+			}
+			_ = c.close()
+			_ = client.Close()
+		}
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// maxConnectTime bounds one try of a connector whose client has very long timeouts, or none.
+// maxConnectTime bounds one try of a connector whose client has very long timeouts. An application's client obeys this
+// bound only if it has ContextTimeoutEnabled.
 const maxConnectTime = time.Minute
 
 // connector opens the connections of a client in the background, and leaves them in the client's pool. go-redis drops a
