@@ -1,6 +1,8 @@
 package notifier
 
 import (
+	"context"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -153,4 +155,31 @@ func TestOverview_reports_a_gap_after_a_restart_with_another_last_entry(t *testi
 	testinfra.Must(t, err)
 	mini.Restart(t, f.redis)
 	testinfra.Eventually(t, "the gap", func() bool { return gaps.Load() == 1 })
+}
+
+// narrowLink is a hook that lets a pipeline time out if it reads too many entries.
+type narrowLink struct{}
+
+func (narrowLink) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (narrowLink) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (narrowLink) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		if len(cmds) > 50 && cmds[0].Name() == "lrange" {
+			return context.DeadlineExceeded
+		}
+		return next(ctx, cmds)
+	}
+}
+
+func TestOverview_recovers_from_a_reconnect_on_a_narrow_link(t *testing.T) {
+	t.Parallel()
+	s := newSteppedOverview(t)
+	testinfra.Must(t, s.publisher.Close(t.Context()))
+	s.Overview.hub.log.client.AddHook(narrowLink{})
+	for i := range 60 {
+		s.workflows[strconv.Itoa(i)] = s.workflows["w"]
+	}
+	s.reconnects.Add(1)
+	testinfra.Must(t, s.compare())
 }
