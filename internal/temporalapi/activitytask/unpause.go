@@ -31,7 +31,7 @@ func (p ownPause) undo() {
 		p.finish(err)
 		return
 	}
-	p.log(slog.LevelWarn, "an activity is paused until Temporal responds; if this worker stops first, resume it with `temporal activity unpause`", err)
+	p.logOf(err).Warn("an activity is paused until Temporal responds; if this worker stops first, resume it with `temporal activity unpause`")
 	go func() { p.finish(untilAnswered(p.unpause)) }()
 }
 
@@ -41,7 +41,7 @@ func (p ownPause) unpause(ctx context.Context) error { return p.server.unpause(c
 func (p ownPause) finish(err error) {
 	switch {
 	case isRejection(err), errors.Is(err, errClientClosed):
-		p.log(slog.LevelError, "an activity stays paused; resume it with `temporal activity unpause`", err)
+		p.logOf(err).Error("an activity stays paused; resume it with `temporal activity unpause`")
 	case err == nil && !p.isReported:
 		go func() { _ = untilAnswered(p.restartTimers) }()
 	}
@@ -63,9 +63,8 @@ func (p ownPause) restartTimers(ctx context.Context) error {
 	return err
 }
 
-func (p ownPause) log(level slog.Level, message string, err error) {
-	p.logger.Log(context.Background(), level, message,
-		"op", "activity", "workflow_id", p.server.execution.GetWorkflowId(), "activity_id", p.server.activityID, "error", err)
+func (p ownPause) logOf(err error) *slog.Logger {
+	return p.logger.With("op", "activity", "workflow_id", p.server.execution.GetWorkflowId(), "activity_id", p.server.activityID, "error", err)
 }
 
 // untilAnswered makes a request until it succeeds or has a final error, however long that takes.
@@ -74,7 +73,7 @@ func untilAnswered(request func(context.Context) error) error {
 		if err := withRequestTimeout(request); err == nil || isFinal(err) {
 			return err
 		}
-		time.Sleep(backoff.Jitter(delay))
+		backoff.Sleep(context.Background(), backoff.Jitter(delay))
 	}
 }
 
