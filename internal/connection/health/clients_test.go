@@ -158,7 +158,7 @@ func TestMonitor_uses_a_slow_Cluster_in_which_one_master_hangs(t *testing.T) {
 func TestMonitor_does_not_wait_for_its_spare_client_after_a_hang(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		m, _, n := monitorOnNetwork(t, false, false, time.Millisecond)
+		m, client, n := monitorOnNetwork(t, false, false, time.Millisecond)
 		n.hangs.Store("a", true)
 		wantStateAfter(t, m, time.Minute, Down)
 		if dials, open := n.dials.Load(), n.open(); dials > 65 || open > 2 {
@@ -166,6 +166,8 @@ func TestMonitor_does_not_wait_for_its_spare_client_after_a_hang(t *testing.T) {
 		}
 		n.hangs.Clear()
 		wantStateAfter(t, m, 1300*time.Millisecond, Up)
+		_ = client.Close() // leaves the connections of the probes
+		advance(step)
 		if n.open() != 1 {
 			t.Errorf("got %d open connections after the recovery; want 1", n.open())
 		}
