@@ -29,9 +29,9 @@ func listLimits(s streams, env lookup) *cobra.Command {
 		Use:   "limits",
 		Short: "List limits, and override or pause them without a deploy",
 		Long: "List the limits of task queues (KIND queue) and of WithLimit (KIND limit): why activities wait, the permits " +
-			"in use, the tokens left, how many activities wait, how many start in a minute, and in what time the backlog will drain. " +
+			"in use, the tokens left, how many activities wait, how many start in a minute, and how long the backlog will take to drain. " +
 			"The accounts of model providers follow, with their remaining quota.\n\n" +
-			"The backlog of a task queue is in Temporal, so WAITING and DRAIN need --temporal for it. " +
+			"The backlog of a task queue is in Temporal, so the columns WAITING and DRAIN include it only with --temporal. " +
 			"If the workers have lock masters, set both REDIS_URL and REDIS_LOCK_URLS as they do.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context(), s, env) },

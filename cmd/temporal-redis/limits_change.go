@@ -109,8 +109,8 @@ func resumeLimit(s streams, env lookup) *cobra.Command {
 		Short: "End the pause of a limit, and keep its overrides",
 		Long: reflow("End the pause of a limit, and keep its overrides. With --clear, also end a backoff after a 429 and "+
 			"the debt of the token budget, on all workers.\n\n"+
-			"With --clear, NAME may also be a provider's account as limits lists it, or only its host or its model. "+
-			"That ends the account's pause after a rejection, and forgets the limits that the provider has reported.", helpWidth),
+			"With --clear, NAME may also be the name of a provider's account in the list of limits, or only its host or its model. "+
+			"That ends the account's backoff after a rejection, and forgets the limits that the provider has reported.", helpWidth),
 		Example: "  temporal-redis limits resume anthropic\n  temporal-redis limits resume api.anthropic.com --clear",
 		Args:    cobra.MatchAll(cobra.ExactArgs(1), c.parseTarget),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -40,7 +40,7 @@ func watch(s streams, env lookup) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch ID... | --all",
 		Short: "Show workflows and their tasks while they change",
-		Long: "Show the tasks of workflows, or with --all one row for each workflow, trouble first.\n" +
+		Long: "Show the tasks of workflows, or with --all one row for each workflow, problems first.\n" +
 			"In a pipe it prints one line for each change.\n\n" +
 			"With ids it waits for workflows that have not started, and exits when the last one has ended.\n" +
 			"The exit code is that of the first one that did not succeed: 0 SUCCESS, 3 FAILED,\n" +

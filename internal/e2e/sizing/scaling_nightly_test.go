@@ -261,5 +261,5 @@ func TestScaling_of_backoffs(t *testing.T) {
 		})
 	}
 	<-time.After(settleTime)
-	checkRow(t, "1,000 names with backoffs", loadPerSecond(t, control, watchTime).minus(ofWriter).times(1.0/workers))
+	checkRow(t, "tracking 1,000 limits that are backing off", loadPerSecond(t, control, watchTime).minus(ofWriter).times(1.0/workers))
 }
