@@ -6,8 +6,12 @@ import "time"
 // run. The workflow id may just have been used again, and the log may not have that run yet. Subscription.mu guards
 // it.
 type endCheck struct {
-	since   time.Time // an answer counts if its query started after this time; zero if no answer is awaited
-	delayed []Event   // a final event and, since ids only increase, the events after it
+	// since is when the check began, or zero if no check is pending. A response of the status source counts only if its
+	// query started after this time.
+	since time.Time
+	// delayed holds the final event and all events after it. Those have to wait too, because events must be delivered
+	// in the order of their ids.
+	delayed []Event
 }
 
 func (c *endCheck) isPending() bool { return !c.since.IsZero() }
@@ -40,7 +44,7 @@ func (c *endCheck) isOfNextRun(ev *Event) bool {
 	return ended != "" && ev.RunID != "" && ev.RunID != ended
 }
 
-// take returns the delayed events, and forgets them.
+// take returns the delayed events, and forgets them. It sets EarlierRun in each event for which isOfEarlierRun is true.
 func (c *endCheck) take(isOfEarlierRun func(*Event) bool) []Event {
 	events := c.delayed
 	c.delayed = nil

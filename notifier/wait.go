@@ -22,7 +22,8 @@ type Wait struct {
 
 	// Account is the provider's account: its host, its model and a few characters of a hash.
 	Account string `json:"account,omitempty"`
-	// Cause is why a request to that account waits, for people, such as "output tokens" or "paused after a 429".
+	// Cause is a human-readable reason why a request to that account waits, such as "output tokens" or "paused after a
+	// 429".
 	Cause string `json:"cause,omitempty"`
 	// Until is when the request is expected to be sent. It is an estimate.
 	Until time.Time `json:"until,omitzero"`
@@ -60,7 +61,7 @@ func (w *Wait) equal(other *Wait) bool {
 	return *w.inUTC() == *other.inUTC()
 }
 
-// inUTC returns a copy of w, which may be nil, with the times that its JSON form has.
+// inUTC returns a copy of w with its times in UTC, as they are in its JSON form. It returns nil if w is nil.
 func (w *Wait) inUTC() *Wait {
 	if w == nil {
 		return nil

@@ -7,8 +7,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/reason"
 )
 
-// previousRun is the last status of the run before the newest. Temporal starts the next run of a cron or retried workflow
-// immediately, so without it a failure would never stay on a screen.
+// previousRun is the last status of the run before the newest. Temporal starts the next run of a cron or retried
+// workflow immediately, so without this record the failure would vanish from the web UI and the CLI before anyone saw
+// it.
 type previousRun struct {
 	id      string
 	created time.Time
@@ -17,7 +18,7 @@ type previousRun struct {
 	final   bool
 }
 
-// add records the status in an event of an earlier run, if that is the newest of the earlier runs.
+// add records the status of ev, which is an event of an earlier run. Only the newest of the earlier runs is kept.
 func (p *previousRun) add(ev *Event) {
 	isNewer := ev.RunCreated.After(p.created)
 	if ev.RunID == p.id {

@@ -75,7 +75,8 @@ func (s State) Note() Note {
 	return Note{Text: s.Reason}
 }
 
-// isUnknown reports whether the worker of the attempt may have stopped, or its events were deleted.
+// isUnknown reports whether it is uncertain that a RUNNING attempt still runs, because its worker may have stopped or
+// its events were deleted.
 func (s State) isUnknown() bool {
 	return s.Status == StatusRunning && s.event != nil && (s.event.reportsUnknown() && s.Reason != "" || s.Reason == reasonNoLog)
 }
@@ -104,7 +105,7 @@ func WaitCause(waitReason string) string {
 	return cmp.Or(waitReason, "something")
 }
 
-// differsFrom reports whether a screen shows another status or note for the state than for an earlier one.
+// differsFrom reports whether s has a different status or note than before, so that a user would see a change.
 func (s State) differsFrom(before State) bool {
 	return s.Status != before.Status || s.Note() != before.Note()
 }
@@ -129,7 +130,9 @@ func (s *State) isReplacedBy(ev *Event) bool {
 	case scoreOf(ev) != scoreOf(s.event):
 		return scoreOf(ev) > scoreOf(s.event)
 	}
-	if s.hasFailingCode() { // code that fails can publish RUNNING at each retry
+	// Failing workflow code can publish RUNNING at each retry, so only the status source can tell that it has
+	// recovered.
+	if s.hasFailingCode() {
 		return ev.Origin != ""
 	}
 	// Temporal also reports RUNNING for an attempt that waits for a lock, so the worker's event takes precedence.
@@ -143,12 +146,13 @@ func (s *State) applyStatus(ev *Event) {
 	}
 	newReason := ev.Reason
 	if ev.Status == s.Status && ev.Status.Terminal() && ev.Final {
-		newReason = cmp.Or(newReason, s.Reason) // it confirms the end of the last attempt
+		newReason = cmp.Or(newReason, s.Reason) // the final event may omit the reason of the last attempt
 	}
 	if before := s.Event(); ev.Status == StatusCanceled && before.Status == StatusCanceled && ev.Call == before.Call {
-		newReason = s.Reason // the worker, the workflow and Temporal each have their own words for one cancellation
+		// Keep the first reason. The worker, the workflow and Temporal each describe the same cancellation differently.
+		newReason = s.Reason
 	}
-	// Since stays when only the holder of the lock changes, and when the task is requeued.
+	// s.Since keeps its value when only the holder of the lock changes, and when the task is requeued.
 	keepsWaiting := ev.waitsForTurn() && s.Event().waitsForTurn() && ev.Call == s.event.Call
 	if !keepsWaiting && (ev.Status != s.Status || newReason != s.Reason || ev.Final != s.Final) {
 		s.Since = ev.Time

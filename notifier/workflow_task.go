@@ -13,19 +13,20 @@ import (
 
 // Task is an activity call of a run, or all calls to which interceptors.WithTask has given one name.
 type Task struct {
-	// Name is the task id, or else what is known of the activity.
+	// Name is the task id. Without one, it is the activity's type, or else its id, or else "task N".
 	Name         string
 	ActivityType string
 	// State is the state of the task's last activity call.
 	State
-	// Try is the last attempt of the last call, as the activity's code counts. It is 0 before the first.
+	// Try is the number of the latest attempt of the last call. It is the number that the activity's code sees, so it
+	// does not count requeues. It is 0 before the first attempt.
 	Try int32
 
 	steps []step // in the order in which they happened, not in which they arrived
 }
 
-// Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass [Run.Until]. If the
-// task's worker may have stopped, the times count up to the last sign of it.
+// Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass [Run.Until]. If the task's
+// worker may have stopped, the times count up to the last sign that the worker was alive.
 func (t *Task) Times(until time.Time) (ran, waited time.Duration) {
 	if t.isUnknown() {
 		until = t.Since
@@ -47,8 +48,8 @@ func (t *Task) Times(until time.Time) (ran, waited time.Duration) {
 type step struct {
 	call       int64
 	score      int64 // see scoreOf
-	attempt    int32 // as Temporal counts
-	try        int32 // as the activity's code counts; 0 if the event does not have it
+	attempt    int32 // Temporal's attempt number, which counts requeues
+	try        int32 // the attempt number without requeues; 0 if the event does not have it
 	status     Status
 	reason     string
 	time       time.Time
@@ -66,16 +67,17 @@ func (t *Task) applyEvent(ev *Event) {
 		t.Name = cmp.Or(ev.TaskID, t.ActivityType, ev.ActivityID, "task "+strconv.FormatInt(ev.Call, 10))
 	}
 	switch {
-	case ev.reportsUnknown(): // the last step remains the last thing known
+	case ev.reportsUnknown(): // add no step: the event only says that the task's state is unknown
 	case ev.Kind != KindProgress:
 		t.addStep(ev)
-	case t.isLaterAttempt(ev): // its RUNNING is missing
+	case t.isLaterAttempt(ev): // progress of a new attempt whose RUNNING event is missing
 		t.addStep(runningOf(ev))
 	}
 	t.apply(ev)
 }
 
-// abandon ends a task whose workflow has ended, if nobody has published its end. An end that comes later replaces this one.
+// abandon marks an unfinished task as CANCELED, because its workflow has ended. If the task's real result arrives
+// later, it replaces this status.
 func (t *Task) abandon() {
 	if !t.Status.Terminal() {
 		t.Status = StatusCanceled
@@ -84,15 +86,16 @@ func (t *Task) abandon() {
 	}
 }
 
-// loseTrack marks a task as unknown if its attempt has not ended. Its last event stays, since it decides which
-// further events are late.
+// loseTrack marks a task as unknown if its attempt has not ended. It keeps the task's last event, which is needed to
+// recognize events that arrive out of order.
 func (t *Task) loseTrack(at time.Time) {
 	if !t.Status.Terminal() {
 		t.Status, t.Reason, t.Wait, t.Since = StatusRunning, reasonNoLog, nil, at
 	}
 }
 
-// addStep records a status. What a worker has published replaces what the status source has reported for the same moment.
+// addStep records the status of ev as a step. A step from a worker replaces any step that the status source has
+// reported for the same stage of the attempt.
 func (t *Task) addStep(ev *Event) {
 	s := stepOf(ev)
 	if !s.fromSource {
@@ -115,7 +118,7 @@ func stepOf(ev *Event) step {
 		final:      ev.Final,
 		fromSource: ev.Origin != "",
 	}
-	if !s.fromSource { // Temporal also counts attempts that only waited
+	if !s.fromSource { // a status source has only Temporal's attempt number, which also counts requeues
 		s.try = cmp.Or(ev.Try, ev.Attempt)
 	}
 	return s
@@ -131,7 +134,8 @@ func (t *Task) insertStep(s step) {
 		if before.isRepeatedBy(s) {
 			return
 		}
-		if s.fromSource && s.time.Before(before.time) { // Temporal only knows when the attempt began
+		// Temporal knows only when the attempt began, so a step from the status source may be dated too early.
+		if s.fromSource && s.time.Before(before.time) {
 			s.time = before.time
 		}
 	}
@@ -169,7 +173,7 @@ func (t *Task) searchedText() string {
 // or for Redis, its time belongs to the Attempt that follows.
 type Attempt struct {
 	Try int32
-	// Status is how it ended, or its present status. Reason belongs to it.
+	// Status is the attempt's result or, if it has not ended, its current status. Reason explains that status.
 	Status Status
 	Reason string
 	Spans  []Span
@@ -181,11 +185,11 @@ type Span struct {
 	// Reason is what a WAITING or PAUSED attempt waits for; see WaitCause.
 	Reason string
 	From   time.Time
-	// To is zero while it continues.
+	// To is zero if the span has not ended.
 	To time.Time
 }
 
-// Length returns the length of the span. One that continues counts up to until.
+// Length returns the length of the span. If the span has not ended, until is used as its end.
 func (s Span) Length(until time.Time) time.Duration {
 	if !s.To.IsZero() {
 		until = s.To
@@ -196,7 +200,7 @@ func (s Span) Length(until time.Time) time.Duration {
 // noResult is the Reason of an attempt that Temporal has given up without a result from its worker.
 const noResult = "no result in time; its worker may have stopped"
 
-// Attempts returns the attempts of all calls of the task, the first one first.
+// Attempts returns the attempts of all calls of the task, oldest first.
 func (t *Task) Attempts() []Attempt {
 	steps := slices.Clone(t.steps)
 	fillTries(steps)
@@ -208,7 +212,8 @@ func (t *Task) Attempts() []Attempt {
 		case i == 0 || s.call != steps[i-1].call:
 			attempts = append(attempts, Attempt{Try: s.try})
 		case s.try != steps[i-1].try && steps[i-1].status.waits() && steps[i-1].reason != reason.ResultPending:
-			attempts[len(attempts)-1].Try = s.try // it never ran, but the server counted it
+			// The server counted the previous attempt, but it only waited. Merge it with this one.
+			attempts[len(attempts)-1].Try = s.try
 		case s.try != steps[i-1].try:
 			attempts[len(attempts)-1].giveUp()
 			attempts = append(attempts, Attempt{Try: s.try})
@@ -282,13 +287,13 @@ func (t *Task) failuresInARow() (n int, last Attempt) {
 			last = attempt
 		}
 	}
-	if n > 0 && attempts[0].Status.Failure() { // those before it are no longer in the log
+	if n > 0 && attempts[0].Status.Failure() { // also count earlier attempts that are no longer in the log
 		n += int(call.firstTry()) - 1
 	}
 	return n, last
 }
 
-// firstTry returns the try of the oldest step that has one, or 1.
+// firstTry returns the attempt number (step.try) of the oldest step that has one, or 1 if no step has.
 func (t *Task) firstTry() int32 {
 	for _, s := range t.steps {
 		if s.try > 0 {

@@ -23,12 +23,12 @@ import (
 type backend struct {
 	client   redis.UniversalClient
 	space    keys.Space
-	settings Options // with defaults, without credentials
+	settings Options // the options, with defaults applied and credentials removed
 	envelope envelope.Envelope
 	log      *slog.Logger
 	metrics  *telemetry.Metrics
 	closed   atomic.Bool
-	minTTL   time.Duration // see storeInternals
+	minTTL   time.Duration // reads raise a config's TTL to at least this; see storeInternals
 }
 
 // newBackend validates the arguments of a constructor. The constructor's name is used in errors.
@@ -109,9 +109,9 @@ func (b *backend) pipeline(ctx context.Context, op operation, queue func(p redis
 	})
 }
 
-// retryInOutage runs an idempotent call. In an activity on a worker with the plugin, it waits for
-// an outage to end and then retries. Elsewhere it returns ErrUnavailable. An unknown error reply is retried a few
-// times anywhere. Only the first try gets a span.
+// retryInOutage runs an idempotent call. In an activity on a worker with the plugin, it waits for an outage to end and
+// then retries. Elsewhere it returns ErrUnavailable. In both cases, it retries a few times if Redis replies with an
+// unrecognized error. Only the first try gets a span.
 func (b *backend) retryInOutage(ctx context.Context, op operation, call func(context.Context) error) error {
 	end := outage.Begin(ctx)
 	defer end()

@@ -24,9 +24,9 @@ func NewAggregateCache[H, P any](client redis.UniversalClient, c CacheOptions[Ag
 	if err != nil {
 		return nil, err
 	}
-	// The engine reads the Codec from these settings on every use.
+	// The engine reads the Codec from these settings on every use, so it can still be replaced after NewCache.
 	cache.settings.Codec = partsCodec[H, P]{cache.settings.Codec}
-	cache.engine.StateKind += ".parts" // earlier releases keep a hash under the kind itself
+	cache.engine.StateKind += ".parts" // avoids the keys in which earlier releases store a Redis hash
 	cache.engine.Envelope.Limit = max(cache.envelope.Limit, maxAggregateBytes)
 	return cache, nil
 }

@@ -126,7 +126,7 @@ func hasOtherBytes(v any, text []byte) bool {
 	return !decoded.IsValid() || !bytes.Equal(decoded.Bytes(), text)
 }
 
-// unmarshal decodes JSON into v, a pointer. The error names the field that does not fit, and no value.
+// unmarshal decodes JSON into v, a pointer. The error names the field that does not fit, but never contains a value.
 func unmarshal(codec Codec, text []byte, v any) error {
 	cause := codec.Unmarshal(text, v)
 	if cause == nil {

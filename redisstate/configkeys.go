@@ -25,8 +25,8 @@ type configKeys struct {
 
 // header describes a Redis key that holds a config.
 type header struct {
-	at     Key           // which Redis key: see configName
-	digest Digest        // of the content
+	at     Key           // identifies the Redis key; configName returns its name
+	digest Digest        // the digest of the stored content
 	left   time.Duration // remaining TTL; negative if it never expires
 
 	// These are zero if this release cannot read the header.
@@ -39,8 +39,9 @@ func (h header) exact() Key { return Key{ID: h.at.ID, Digest: h.digest} }
 
 func (h header) readable() bool { return h.ttl != 0 }
 
-// find returns the headers of the Redis keys that hold the configs, and how many of the configs
-// exist. The content of a digest may be the current one, a previous version, or both.
+// find returns the headers of the Redis keys that hold the configs, and how many of the configs exist. A Key with a
+// digest can match two Redis keys, because the same content may be stored both as the current version and as a previous
+// one.
 func (k *configKeys) find(ctx context.Context, op operation, keys []Key) (found []header, existing int, err error) {
 	wanted := make(map[Key]bool, len(keys))
 	locations := make(map[Key]bool, len(keys))
@@ -93,7 +94,7 @@ func (k *configKeys) readHeaders(ctx context.Context, op operation, locations []
 			if left == noSuchKey {
 				continue
 			}
-			// A value of another type or format counts too, so that it can be deleted.
+			// Ignore errors: a key with an unexpected type or format is returned too, so that it can be deleted.
 			raw, _ := heads[i].Bytes()
 			v, _ := envelope.DecodeHeader(raw)
 			headers = append(headers, header{at: at, digest: toDigest(v.Sum), left: left, ttl: v.TTL, workflow: v.Workflow})

@@ -29,9 +29,9 @@ type Conn struct {
 	health   Health
 	close    func() error
 
-	// Only for a client that Connect created:
+	// The following fields are set only if Connect created the client.
 	dialer         *redisdial.Dialer
-	addrs          []string         // from the URL
+	addrs          []string         // the addresses in the URL
 	quotedPassword bool             // a password starts or ends with a quote or white space
 	master         *sentinel.Master // nil without sentinels
 	embedded       *embeddedServer  // nil for a real Redis
@@ -97,7 +97,7 @@ func Connect(_ context.Context, o Options) (*Conn, error) {
 	c.close = sync.OnceValue(func() error {
 		stopClassifying()
 		stopObserving()
-		monitorErr := monitor.Close() // first, since it uses the client
+		monitorErr := monitor.Close() // close the monitor first, since it uses the client
 		return errors.Join(monitorErr, c.closeOwnClient())
 	})
 	return c, nil

@@ -82,7 +82,8 @@ func (c *Conn) remedy(err error, began time.Time) string {
 			return remedy
 		}
 	}
-	// The check may have waited for a query to the sentinels that started before it.
+	// Include dials that failed up to AskTimeout before the check began. The check may have waited for a sentinel query
+	// that was already in flight, and without that query's failed dials the remedy would name the wrong cause.
 	unreached := c.dialer.Unreached(began.Add(-sentinel.AskTimeout))
 	if c.kind == redisurl.Cluster {
 		if remedy := c.remedyOfCluster(unreached); remedy != "" {

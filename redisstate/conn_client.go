@@ -11,7 +11,8 @@ import (
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// behindSentinels is the address of a client that has no fixed one, as redis.NewFailoverClient sets it.
+// behindSentinels is the placeholder that redis.NewFailoverClient uses as the address of a client, whose real address
+// comes from the sentinels.
 const behindSentinels = "FailoverClient"
 
 // kindOf returns the kind of deployment that the application's client is configured for.

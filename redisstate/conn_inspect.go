@@ -168,7 +168,7 @@ func (c *Conn) addressOf(master redis.UniversalClient) string {
 // queryNode queries a server in one round trip.
 func (c *Conn) queryNode(ctx context.Context, client redis.UniversalClient) (nodeFacts, error) {
 	pipe := client.Pipeline()
-	info := pipe.Info(ctx)          // no list of sections: Redis 6 would reject it instead of reporting its version
+	info := pipe.Info(ctx)          // name no sections: Redis 6 would reject a list instead of reporting its version
 	cluster := new(redis.StringCmd) // stays empty without a Cluster
 	if c.kind == redisurl.Cluster {
 		cluster = pipe.ClusterInfo(ctx)

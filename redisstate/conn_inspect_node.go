@@ -28,7 +28,7 @@ func (f nodeFacts) report(address string) NodeReport {
 	return NodeReport{
 		Address:         address,
 		Version:         f.fields["redis_version"],
-		Mode:            cmp.Or(f.fields["redis_mode"], f.fields["server_mode"]), // Valkey has the latter
+		Mode:            cmp.Or(f.fields["redis_mode"], f.fields["server_mode"]), // Valkey calls it server_mode
 		Role:            f.fields["role"],
 		UsedMemory:      number("used_memory"),
 		MaxMemory:       number("maxmemory"),

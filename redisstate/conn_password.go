@@ -14,12 +14,12 @@ type passwordFile struct {
 	log      *slog.Logger
 
 	mu       sync.Mutex
-	password string // from the file when it was last usable
+	password string // the last password that was read successfully
 	warned   bool   // the file is unusable now, and that has been logged
 }
 
-// credentials returns the login of a new connection. While the file is unusable, as when its writer has just
-// emptied it, it returns the last good one.
+// credentials returns the login of a new connection. While the file is unusable, as when its writer has just emptied
+// it, it returns the last valid password.
 func (f *passwordFile) credentials() (username, password string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

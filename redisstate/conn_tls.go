@@ -78,7 +78,7 @@ func (o TLSOptions) enabled(t redisurl.Target) bool {
 	return o.Mode == TLSOn || t.TLS
 }
 
-// config returns the source of the TLS settings for each new connection, or nil if TLS is off. Without a
+// config returns a function that supplies the TLS settings for each new connection, or nil if TLS is off. Without a
 // ServerName the client verifies the name of the host that it connects to.
 func (o TLSOptions) config(t redisurl.Target, log *slog.Logger) (func() *tls.Config, error) {
 	if !o.enabled(t) {
@@ -103,8 +103,8 @@ type certificateFiles struct {
 	log     *slog.Logger
 
 	mu     sync.Mutex
-	config *tls.Config // from the files when they were last usable
-	bundle []byte      // the text of config.RootCAs; parsing it again may take milliseconds
+	config *tls.Config // built from the last valid content of the files
+	bundle []byte      // the PEM text of config.RootCAs, kept to skip the slow parsing of an unchanged file
 	warned bool        // the files are unusable now, and that has been logged
 }
 

@@ -188,7 +188,7 @@ func (c *Counters) Snapshot(ctx context.Context) (now CountersSnapshot, err erro
 	if err != nil {
 		return now, err
 	}
-	if err := errors.Join(counters.Err(), gauges.Err()); err != nil { // a key of another type
+	if err := errors.Join(counters.Err(), gauges.Err()); err != nil { // one of the keys is not a hash
 		return now, opSnapshot.wrap(ctx, err)
 	}
 

@@ -23,7 +23,7 @@ type ttlExtender struct {
 
 	extending sync.Mutex            // held by extendDue, so that one runs at a time
 	mu        sync.Mutex            // guards due
-	due       map[Key]*cachedConfig // reads add to it, and extendDue extends their TTLs
+	due       map[Key]*cachedConfig // the configs that reads have queued for extendDue
 }
 
 func newTTLExtender(b *backend, keys *configKeys) *ttlExtender {
@@ -35,7 +35,7 @@ func newTTLExtender(b *backend, keys *configKeys) *ttlExtender {
 const (
 	// extensionsPerTTL is the maximum number of times that reads extend a value within one TTL.
 	extensionsPerTTL = 4
-	// retriesPerTTL replaces extensionsPerTTL while extensions are failing.
+	// retriesPerTTL is the maximum number of times that a failing extension is retried within one TTL.
 	retriesPerTTL = 32
 	// extendDelay is how long an extension waits to be batched with others, since many configs may
 	// be due together.
@@ -54,7 +54,7 @@ func (e *ttlExtender) clock() int64 { return int64(time.Since(e.started)) }
 // remaining TTL.
 func (e *ttlExtender) scheduleExtension(c *cachedConfig, left time.Duration) {
 	interval := c.ttl / extensionsPerTTL
-	usedUp := c.ttl - left // negative if Extend has raised it above its configured TTL
+	usedUp := c.ttl - left // negative if Extend has raised the remaining TTL above the configured one
 	wait := min(max(interval-usedUp, 0), interval)
 	c.extendAt.Store(e.clock() + int64(wait))
 }
@@ -113,9 +113,9 @@ func (e *ttlExtender) extendDue() {
 	e.metrics.TTLExtensions.WithLabelValues(telemetry.ExtensionSent).Add(float64(len(due) - missing))
 }
 
-// reportMissing warns of configs that are in steady use although Redis has lost them, and returns their number. One miss
-// does not count, because a workflow may read a config just before deleting it. The configs are not written back: they may
-// have been deleted on purpose.
+// reportMissing warns of configs that are in steady use although Redis has lost them, and returns their number. A
+// config counts only if two extensions in a row did not find it, because a workflow may read a config just before
+// deleting it. The configs are not written back: they may have been deleted on purpose.
 func (e *ttlExtender) reportMissing(due map[Key]*cachedConfig, found []header) int {
 	if e.settings.Source != nil { // the next process that reads a missing config restores it from the Source
 		return 0

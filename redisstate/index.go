@@ -22,7 +22,7 @@ import (
 // the header of each config. Scores are used only to remove members long after their expiry.
 type workflowIndex struct {
 	*backend
-	now       func() time.Time // for the scores
+	now       func() time.Time // the clock from which scores are computed
 	trimmedAt atomic.Int64     // when a write last trimmed an index, in Unix microseconds
 }
 
@@ -76,7 +76,8 @@ func (x *workflowIndex) claimTrim(now time.Time) bool {
 func (x *workflowIndex) list(ctx context.Context, op operation, workflow string) ([]Key, error) {
 	var ids, versions *redis.StringSliceCmd
 	err := x.pipeline(ctx, op, func(p redis.Pipeliner) {
-		all := &redis.ZRangeBy{Min: "-inf", Max: "+inf"} // the ACL rules of released versions lack ZRANGE
+		// Use ZRANGEBYSCORE, because the ACL rules that were published for earlier versions do not allow ZRANGE.
+		all := &redis.ZRangeBy{Min: "-inf", Max: "+inf"}
 		ids = p.ZRangeByScore(ctx, x.space.WorkflowIndex(workflow), all)
 		versions = p.ZRangeByScore(ctx, x.space.WorkflowPreviousIndex(workflow), all)
 	})

@@ -72,7 +72,8 @@ func (o *Options) fillFromURL() (redisurl.Target, error) {
 	return target, errors.Join(o.validatePool(), paramsErr, o.validateLogin(target), o.TLS.validate(target))
 }
 
-// fillFromParams fills unset fields from the parameters of the URL, by the rules for environment variables.
+// fillFromParams fills unset fields from the parameters of the URL. It parses them in the same way as environment
+// variables.
 func (o *Options) fillFromParams(params url.Values) error {
 	if params.Get("max_retries") == "0" {
 		params.Set("max_retries", "-1") // in Options, 0 means the default
@@ -148,7 +149,7 @@ func (o Options) newClient(t redisurl.Target, dial dialFunc, tlsConfig func() *t
 	}
 	if t.Kind == redisurl.Cluster {
 		cluster := universal.Cluster()
-		// A redirect reloads the slots immediately, but a dead master sends no redirects.
+		// Reload the slot map periodically. A redirect triggers a reload too, but a dead master sends no redirects.
 		cluster.ClusterStateReloadInterval = 5 * time.Second
 		cluster.NewClient = newClusterNode
 		cluster.PipelinePoolSize = noPipelinePool
@@ -176,7 +177,7 @@ func (o Options) clientOptions(t redisurl.Target, dial dialFunc) *redis.Universa
 		Password:   o.Password,
 		Dialer:     dial,
 
-		MaxRetries:      max(o.MaxRetries, -1), // go-redis takes only -1 for none
+		MaxRetries:      max(o.MaxRetries, -1), // in go-redis, only -1 means no retries
 		MinRetryBackoff: 8 * time.Millisecond,
 		MaxRetryBackoff: 128 * time.Millisecond,
 		// One dial per attempt; MaxRetries sets the number of attempts.

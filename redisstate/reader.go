@@ -130,7 +130,7 @@ func (cr *configReader) fetch(ctx context.Context, batch []*configRead, from loc
 		if err == nil {
 			left := ttls[i].Val()
 			if left <= v.TTL && v.TTL < cr.minTTL {
-				left = 0 // no read has applied minTTL yet, so the extension is due
+				left = 0 // make the extension due now, because no read has raised the TTL to minTTL yet
 			}
 			c := cr.near.add(configOf(r.key.ID, v, cr.settings.Codec), max(v.TTL, cr.minTTL), left)
 			cr.near.extender.extendIfDue(c)

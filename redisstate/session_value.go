@@ -34,7 +34,8 @@ func DecodeSession[T any](v SessionValue) (T, error) {
 		return into, nil
 	}
 
-	// Decoding null leaves a T that cannot be nil at its zero value, which nobody saved.
+	// The stored value is null. If T cannot be nil, decoding has produced a zero value that nobody saved. Detect that
+	// by checking whether the result encodes as null again.
 	again, err := v.codec.Marshal(&into)
 	if err != nil || !isNull(again) {
 		text := fmt.Sprintf("the stored value is nil, which %v cannot hold; read it as a pointer", reflect.TypeFor[T]())

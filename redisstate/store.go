@@ -29,7 +29,8 @@ type Store struct {
 
 // storeInternals is what other packages of this module get from a Store.
 type storeInternals struct {
-	// MinTTL is the TTL that reads give a config which was stored with a shorter one. Set it before the first use.
+	// MinTTL points to the store's minimum TTL. Reading a config that was saved with a shorter TTL extends it to this
+	// one. Set it before the store is first used.
 	MinTTL *time.Duration
 }
 

@@ -33,7 +33,8 @@ func (s *Store) AddMetadata(ctx context.Context, name string, data []byte, ttl t
 	return s.writeMetadata(ctx, opAddMetadata, name, data, ttl, "nx")
 }
 
-// writeMetadata reports whether it wrote the data. condition is an option of SET.
+// writeMetadata saves data under a name, and reports whether it did. condition is appended to the SET command, for
+// example "nx".
 func (s *Store) writeMetadata(ctx context.Context, op operation, name string, data []byte, ttl time.Duration, condition ...any) (bool, error) {
 	ttl, ttlErr := s.ttlOrDefault(ttl)
 	if err := errors.Join(ttlErr, checkID("metadata name", name), s.checkSize(data)); err != nil {

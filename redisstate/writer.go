@@ -24,7 +24,7 @@ type configWriter struct {
 type configWrite struct {
 	Config
 	value envelope.Value
-	raw   []byte           // value, encoded
+	raw   []byte           // value as it is stored in Redis
 	reply *redis.StringCmd // reply to the last SET: the id's previous value
 }
 

@@ -15,8 +15,8 @@ import (
 // When an id is overwritten with different content, its previous version moves to a key that
 // contains the digest, where its refs find it.
 
-// overwrite finishes the writes whose ids had content before, in three steps. A step with nothing to
-// send takes no round trip.
+// overwrite finishes the writes whose ids had content before. It sends three pipelines: beforeReplacing, replace and
+// afterReplacing queue their commands. An empty pipeline takes no round trip.
 func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) error {
 	var unchanged []*configWrite
 	var replacements []*replacement
@@ -72,7 +72,7 @@ type replacement struct {
 type storedValue struct {
 	envelope.Value
 	raw []byte
-	err error // from decoding it
+	err error // the error from decoding raw
 }
 
 // oldValue decodes the value that the write's last SET found under the id.
@@ -108,8 +108,8 @@ func (cw *configWriter) isUpToDate(old storedValue, w *configWrite) bool {
 		cw.envelope.UsesNewestKey(old.Value)
 }
 
-// beforeReplacing saves different old content as a previous version first, so that its refs resolve
-// throughout.
+// beforeReplacing queues commands that save the old content as a previous version, if it differs from the new content.
+// Doing so before the overwrite keeps refs to the old content readable at all times.
 func (cw *configWriter) beforeReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
 	if r.old.otherContentThan(r.configWrite) {
 		r.oldLeft = p.PTTL(ctx, cw.space.Config(r.Ref.ID))
@@ -117,7 +117,8 @@ func (cw *configWriter) beforeReplacing(ctx context.Context, p redis.Pipeliner, 
 	}
 }
 
-// replace writes the id. No content expires earlier than it otherwise would have.
+// replace queues the commands that store the new value under the id. Neither the old nor the new content expires
+// earlier than it otherwise would have.
 func (cw *configWriter) replace(ctx context.Context, p redis.Pipeliner, r *replacement) {
 	name := cw.space.Config(r.Ref.ID)
 	switch {
@@ -140,15 +141,16 @@ func (cw *configWriter) replace(ctx context.Context, p redis.Pipeliner, r *repla
 	}
 }
 
-// afterReplacing acts on the replies to replace.
+// afterReplacing examines the replies to the commands of replace, and queues any corrections that they call for.
 func (cw *configWriter) afterReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
-	// The same content has kept its expiry, and the index has to list it for as long.
+	// If the content is unchanged, its key has kept its remaining TTL, so the index has to list it for that long.
 	left := r.oldLeft.Val()
 	if r.old.sameContentAs(r.configWrite) && left > r.value.TTL {
 		cw.index.add(ctx, p, r.value.Workflow, ID(r.Ref.ID), left)
 	}
 
-	// Another writer may have saved the id in between, and has refs to its content too.
+	// Another writer may have saved the id in between, and has refs to the content that was just overwritten. Keep that
+	// content as a previous version too.
 	replaced, existed := cw.oldValue(r.configWrite)
 	byAnotherWriter := existed && !bytes.Equal(replaced.raw, r.old.raw)
 	if byAnotherWriter && replaced.otherContentThan(r.configWrite) {

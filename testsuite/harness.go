@@ -37,7 +37,7 @@ type harness struct {
 	plugin   *worker.Plugin
 	store    *redisstate.Store
 	worker   sdkworker.Options
-	ownRedis *ownRedis // nil: the test uses another Redis
+	ownRedis *ownRedis // nil if the test supplies its own Redis URL or client
 
 	sessions *redisstate.Sessions
 	counters *redisstate.Counters
@@ -49,7 +49,7 @@ func newHarness(t testing.TB, o Options) *harness {
 	t.Helper()
 	h := &harness{t: t}
 	if o.Plugin.Redis.URL == "" && o.Plugin.Redis.Client == nil {
-		const noRetries = -1 // their backoff would take real time
+		const noRetries = -1 // the backoff between retries would take real time
 		h.ownRedis = startRedis(t)
 		o.Plugin.Redis.URL = h.ownRedis.url()
 		o.Plugin.Redis.MaxRetries = cmp.Or(o.Plugin.Redis.MaxRetries, noRetries)
@@ -64,7 +64,7 @@ func newHarness(t testing.TB, o Options) *harness {
 	h.counters, err = h.plugin.Counters(t.Context())
 	check(t, err)
 
-	if h.ownRedis != nil { // the embedded Redis has no memory limit, which is no reason for a warning
+	if h.ownRedis != nil { // stop the memory monitor, which would warn that the embedded Redis has no memory limit
 		publisher, err := h.plugin.Publisher(t.Context())
 		check(t, err)
 		private.Of(publisher).Memory.Stop()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// limitCalls implements limits.Scope. It records the calls of activities, and applies none.
+// limitCalls implements limits.Scope. It records the activities' calls of Spend and Backoff, but delays nothing.
 type limitCalls struct {
 	mu       sync.Mutex
 	spent    int

@@ -12,7 +12,8 @@ import (
 // maxListedAccounts is how many accounts Plugin.Limits lists at most. It lists the most recently used ones.
 const maxListedAccounts = 200
 
-// listAccounts returns the accounts of model providers as limits. A user whose ACL allows only limits gets none.
+// listAccounts returns a LimitStatus for each account at a model provider. If the Redis user's ACL denies access to the
+// accounts, it returns an empty list and no error.
 func (p *Plugin) listAccounts(ctx context.Context) ([]LimitStatus, error) {
 	client, space, err := p.redisAndKeys(ctx)
 	if err != nil {

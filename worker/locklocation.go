@@ -51,8 +51,8 @@ func (l *lockLocation) log() {
 	})
 }
 
-// export exports the metric from the first call until close. A process that only saves configs or reads events never
-// calls export, because it need not know the lock masters.
+// export exports the metric redis_locks_info until close is called. Only the first call has an effect. A process that
+// only saves configs or reads events never calls export, because it need not know the lock masters.
 func (l *lockLocation) export() {
 	l.exported.Do(func() {
 		var err error
@@ -62,7 +62,7 @@ func (l *lockLocation) export() {
 	})
 }
 
-// close removes the series. Call it once.
+// close removes the metric series that export has added. Call it once.
 func (l *lockLocation) close() {
 	l.exported.Do(func() {}) // waits for an export in progress, and prevents a later one
 	l.removeSeries()
@@ -87,8 +87,8 @@ func lockTargets(o Options) (masters []redisurl.Target) {
 	return []redisurl.Target{normalized(master)}
 }
 
-// targetOfClient returns what the program's own client reveals. A client of redis.NewFailoverClient reveals its
-// database, and has the address "FailoverClient".
+// targetOfClient returns the addresses and the database in the options of a client that the program has supplied. For a
+// client from redis.NewFailoverClient only the database is known, and the address is the placeholder "FailoverClient".
 func targetOfClient(client redis.UniversalClient) redisurl.Target {
 	switch client := client.(type) {
 	case interface{ Options() *redis.ClusterOptions }:
@@ -109,7 +109,7 @@ func normalized(t redisurl.Target) redisurl.Target {
 	switch t.Kind {
 	case redisurl.UnixSocket:
 		return t
-	case redisurl.Embedded: // no other process shares it
+	case redisurl.Embedded: // each process has its own embedded Redis, so make the name unique
 		t.Name += "@" + processName()
 		return t
 	}

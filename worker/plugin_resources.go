@@ -235,7 +235,7 @@ func (p *Plugin) ResumeLimit(ctx context.Context, id LimitID, o ResumeOptions) (
 		return false, err
 	case id.Kind == ProviderAccount && o.Clear:
 		return resumeAccounts(ctx, accounts.NewAdmin(client, space), id.Name)
-	case id.Kind == ProviderAccount: // operators cannot pause it
+	case id.Kind == ProviderAccount: // operators cannot pause an account, so there is no pause to end
 		return false, nil
 	}
 

@@ -42,8 +42,8 @@ func validateQueueLimits(all map[string]Limit) error {
 	return errors.Join(errs...)
 }
 
-// limitQueue makes a worker take a permit before it polls for an activity, and returns its permits. It returns nil
-// if the worker's task queue has no limit, or the worker does not poll for activities.
+// limitQueue makes a worker take a permit before it polls for an activity, and returns the worker's pool of permits. It
+// returns nil if the worker's task queue has no limit, or the worker does not poll for activities.
 func limitQueue(worker *sdkworker.Options, queue string, all map[string]Limit) (*queuelimit.Pool, error) {
 	limit, isLimited := all[queue]
 	if !isLimited || worker.LocalActivityWorkerOnly {

@@ -31,7 +31,8 @@ var (
 	_ notifier.WorkerSource = (*StatusSource)(nil)
 )
 
-// interceptorConventions tells the status source how to read what the interceptors leave in Temporal.
+// interceptorConventions tells the status source how to interpret the headers and error types that the interceptors
+// record in Temporal.
 var interceptorConventions = statussource.Conventions{
 	TaskOf:      interceptors.TaskOf,
 	NeedsRedis:  interceptors.NeedsRedis,
@@ -65,8 +66,8 @@ func (s *StatusSource) States(ctx context.Context, workflowID string) ([]notifie
 }
 
 // Run returns the state of the newest run of a workflow id, without the states of its tasks, or the zero Event if the
-// id is unknown. It makes one call to the server, and reads the history for how a run ended or why its code fails. The
-// list of package notifier/web uses it.
+// id is unknown. It makes one call to the server, and reads the history to learn how a run ended or why its code fails.
+// The list of package notifier/web uses it.
 //
 // Programs do not need it: it is for the web UI and the CLI.
 func (s *StatusSource) Run(ctx context.Context, workflowID string) (notifier.Event, error) {
@@ -82,8 +83,8 @@ func (s *StatusSource) QueueWithoutWorker(ctx context.Context, workflowID string
 	return s.source.QueueWithoutWorker(ctx, s.temporalID(workflowID))
 }
 
-// Backlog returns about how many activities wait in a task queue, and for how long the oldest has waited. namespace is
-// Temporal's, which a client does not reveal. It makes one call to the server.
+// Backlog returns about how many activities wait in a task queue, and for how long the oldest has waited. The caller
+// passes the Temporal namespace, because a client does not reveal its own. It makes one call to the server.
 //
 // Programs do not need it: it is for the web UI and the CLI.
 func (s *StatusSource) Backlog(ctx context.Context, namespace, taskQueue string) (count int, age time.Duration, err error) {

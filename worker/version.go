@@ -17,7 +17,7 @@ func addVersion(request any) {
 	for _, heartbeat := range heartbeats.GetWorkerHeartbeat() {
 		at := slices.IndexFunc(heartbeat.GetPlugins(), func(p *workerpb.PluginInfo) bool { return p.GetName() == Name })
 		if at >= 0 {
-			heartbeat.Plugins = slices.Clone(heartbeat.GetPlugins()) // the SDK sends the same list each time
+			heartbeat.Plugins = slices.Clone(heartbeat.GetPlugins()) // copy the slice, because the SDK reuses it
 			heartbeat.Plugins[at] = &workerpb.PluginInfo{Name: Name, Version: Version}
 		}
 	}

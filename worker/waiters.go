@@ -13,10 +13,11 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/holdsweep"
 )
 
-// This file has what the plugin does so that nobody waits for a lock or permit that could be free.
+// This file keeps waiters from being stuck on a lock or permit that could be free. It hands a stopped worker's waiters
+// to other workers, and frees the holds of closed workflows.
 
-// handBackTimeout limits how long handBackWaiters delays the stop of a worker. If the time runs out, the activities
-// whose turn is nearest have been handled.
+// handBackTimeout limits how long handBackWaiters delays the stop of a worker. The activities that are next in line are
+// handed back first, in case the time runs out.
 const handBackTimeout = 5 * time.Second
 
 // handBackWaiters ends the retry delays of the activities that a stopped worker had requeued until their turn, so that

@@ -17,18 +17,19 @@ const (
 	listEvery = time.Second
 	// loadingEvery replaces listEvery until all workflows have been read.
 	loadingEvery = 100 * time.Millisecond
-	// gatherFor is how long the selected workflow waits for further events before its rows are built. It only has to
-	// cover events that were published together: workers have gathered theirs already.
+	// gatherFor is how long a visitor waits for further events of the selected workflow before it rebuilds the rows.
+	// Workers already publish events in batches, so the wait only has to cover the arrival of one batch.
 	gatherFor = 2 * time.Millisecond
-	// pauseFactor lengthens these pauses to a multiple of the time that building the rows took, so that a page with very
-	// many rows takes about a tenth of a core at most.
+	// pauseFactor limits the CPU use of a page with very many rows to about a tenth of a core. Each of the intervals
+	// above is at least pauseFactor times as long as the last rebuild of the rows took.
 	pauseFactor = 10
 )
 
-// parts are the named parts of the list, or of the selected workflow.
+// parts holds the pieces of the list or of the selected workflow by name, such as "counts" or "task 3". A message to
+// the browser contains only the pieces that have changed.
 type parts map[string]any
 
-// sentParts has the JSON of the parts that a client has.
+// sentParts holds the JSON that was last sent to a client for each part.
 type sentParts map[string]json.RawMessage
 
 // update records parts, and returns those that have changed, with null for those that are gone.
@@ -41,7 +42,8 @@ func (sent sentParts) update(now parts) (changed sentParts) {
 		}
 	}
 	for name, part := range now {
-		text, _ := json.Marshal(part) // cannot fail: parts have texts, finite numbers, and times that came as JSON
+		// This cannot fail: parts contain only strings, finite numbers, and times that were decoded from JSON.
+		text, _ := json.Marshal(part)
 		if !bytes.Equal(text, sent[name]) {
 			sent[name] = text
 			changed[name] = text
@@ -54,18 +56,20 @@ func (sent sentParts) update(now parts) (changed sentParts) {
 type listState struct {
 	Loaded    bool `json:"loaded"`
 	Workflows int  `json:"workflows"` // all workflows, regardless of the query
-	// During an outage the page shows "Redis unavailable since", AwaySince, and Away.
+	// AwaySince is when the current Redis outage began, and Away explains its cause and effect. The page shows both
+	// after the words "Redis unavailable since".
 	AwaySince time.Time `json:"away_since,omitzero"`
 	Away      string    `json:"away,omitempty"`
 	// TemporalFails is true while the queries of the status source fail.
 	TemporalFails bool `json:"temporal_fails,omitempty"`
 }
 
-// workflowNews brings what is known of the selected workflow to the visitor's goroutine. The zero value brings nothing.
+// workflowNews holds the channels on which the visitor's goroutine receives updates about the selected workflow. In the
+// zero value they are nil, and so never deliver anything.
 type workflowNews struct {
 	events   chan notifier.Event
 	problems chan string   // why there are no events
-	queues   <-chan string // the answers of notifier.WatchWorkers
+	queues   <-chan string // a task queue that no worker polls, or ""; see notifier.WatchWorkers
 }
 
 // send sends a value, unless ctx ends first.

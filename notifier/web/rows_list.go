@@ -18,21 +18,22 @@ import (
 const (
 	// defaultLimit is the number of rows of each notifier.Group in the list. list.js has the same number.
 	defaultLimit = 200
-	// maxLimit is the largest number that a page may ask for instead.
+	// maxLimit is the most rows per group that a page may request.
 	maxLimit = 5000
-	// maxNote is how many bytes of a note a row of the list has. The selected workflow has whole errors.
+	// maxNote is the length in bytes to which notes in the list are cut. Errors of the selected workflow are not cut.
 	maxNote = 200
-	// maxDepth limits how deep children are unfolded. Ids can be used again, so parents may form a circle.
+	// maxDepth limits how many levels of child workflows are shown. Workflow ids can be reused, so the chain of parents
+	// may contain a cycle.
 	maxDepth = 8
 )
 
-// query is what a page asks for.
+// query holds the URL parameters of a request for /rows.
 type query struct {
 	selected string          // a workflow id, or ""
 	words    []string        // the words of the search, in lower case
 	status   notifier.Status // "" for all
 	limit    int
-	unfold   string // the workflowRow.Fold whose workflows get a row each, or ""
+	unfold   string // the group of workflows with the same error to expand (see workflowRow.Fold), or ""
 
 	showsLimits bool // the view of limits and locks is open
 }
@@ -61,7 +62,7 @@ func queryOf(r *http.Request) (query, error) {
 // filters reports whether the query leaves out some workflows.
 func (q query) filters() bool { return len(q.words) > 0 || q.status != "" }
 
-// workflowRow is a workflow in the list, or a child on its parent's axis.
+// workflowRow is a workflow in the list, or a child workflow in the timeline of its parent.
 type workflowRow struct {
 	ID       string          `json:"workflow_id"`
 	Type     string          `json:"workflow_type,omitempty"`
@@ -93,7 +94,7 @@ func endOf(run *notifier.Run) time.Time { return run.Until(time.Time{}) }
 // section is a part of the list.
 type section struct {
 	Title string   `json:"title"`
-	Total int      `json:"total"` // without folded children
+	Total int      `json:"total"` // number of workflows, not counting children nested under a parent
 	More  int      `json:"more"`  // how many of Total have no row, because of the limit
 	IDs   []string `json:"ids"`
 }
@@ -130,8 +131,8 @@ func listParts(all []*notifier.Summary, q query, now time.Time) parts {
 	return l.parts
 }
 
-// search returns the workflows that match a query, and how many match its words by status, with "" for all. A workflow
-// counts once, under the status of its row.
+// search returns the workflows that match a query. It also counts, for each status, the workflows that match the search
+// words; counts[""] is their total. Each workflow is counted under the status that its row shows.
 func search(all []*notifier.Summary, q query) (found []*notifier.Summary, counts map[notifier.Status]int) {
 	counts = map[notifier.Status]int{"": 0}
 	for _, w := range all {
@@ -153,8 +154,8 @@ type lister struct {
 	query
 	now      time.Time
 	parts    parts
-	inGroup  [notifier.GroupEnded + 1]int   // rows so far, without children
-	children map[string][]*notifier.Summary // that are folded, by the id of their parent
+	inGroup  [notifier.GroupEnded + 1]int   // number of top-level rows added to each group
+	children map[string][]*notifier.Summary // the children nested under each parent, by the parent's id
 	unfolded map[string]bool                // the selected workflow and its ancestors
 }
 
@@ -186,7 +187,7 @@ func (l *lister) fold(all []*notifier.Summary) (tops []*notifier.Summary) {
 	return tops
 }
 
-// foldErrors folds workflows with the same error, except in the results of a search.
+// foldErrors groups workflows with the same error, so that they share one row. Search results are not grouped.
 func (l *lister) foldErrors(sorted []*notifier.Summary) (folds []*view.Fold) {
 	if len(l.words) == 0 {
 		return view.FoldErrors(sorted)
@@ -210,8 +211,8 @@ func ancestors(w *notifier.Summary, byID map[string]*notifier.Summary) (ids []st
 	return ids, false
 }
 
-// addTop adds a workflow that is not folded to a section, or only counts it if its group is full. Each group has its own
-// limit, so that a day's failures do not push out what is paused now.
+// addTop adds a top-level workflow to a section, or only counts it if its group is full. Each group has its own limit,
+// so that a day's failures do not push the paused workflows off the list.
 func (l *lister) addTop(to *section, w *view.Fold) {
 	to.Total += 1 + len(w.Others)
 	group := w.Group(l.now)
@@ -226,7 +227,7 @@ func (l *lister) addTop(to *section, w *view.Fold) {
 	}
 
 	hash := fnv.New64a()
-	hash.Write([]byte(w.Key)) // the error is too long for an address
+	hash.Write([]byte(w.Key)) // Fold goes into a URL, for which the error text is too long
 	row.Fold = strconv.FormatUint(hash.Sum64(), 36)
 	row.Same = len(w.Others)
 	hasSelected := slices.ContainsFunc(w.Others, func(other *notifier.Summary) bool { return other.ID == l.selected })

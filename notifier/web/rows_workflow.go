@@ -28,14 +28,15 @@ type headRow struct {
 	Status   notifier.Status `json:"status,omitempty"`
 	Started  time.Time       `json:"started,omitzero"`
 	Ended    time.Time       `json:"ended,omitzero"`
-	// Note is what is wrong with it. Error is the whole error if it has one, and FailedTask the task whose error that is.
+	// Note describes what is wrong with the workflow. Error is the full text of its error, if any, and FailedTask names
+	// the task that the error came from.
 	Note         notifier.Note `json:"note,omitzero"`
 	Error        string        `json:"error,omitempty"`
 	FailedTask   string        `json:"failed_task,omitempty"`
 	Tasks        int           `json:"tasks"`
 	MoreChildren int           `json:"more_children,omitempty"`
 	Incomplete   bool          `json:"incomplete,omitempty"`
-	// Limit is the key of the row of the limit or account that Note names.
+	// Limit is set if Note mentions a limit or an account. It identifies that row in the view of limits.
 	Limit string `json:"limit,omitempty"`
 	// Problem explains why there are no events.
 	Problem string `json:"problem,omitempty"`
@@ -70,10 +71,11 @@ type taskRow struct {
 	Note         notifier.Note      `json:"note,omitzero"`
 	Next         notifier.Note      `json:"next,omitzero"` // when it is retried
 	Progress     *notifier.Progress `json:"progress,omitempty"`
-	Failures     []string           `json:"failures,omitempty"` // of earlier attempts
+	Failures     []string           `json:"failures,omitempty"` // the errors of earlier attempts
 	MoreFailures int                `json:"more_failures,omitempty"`
 	Spans        []spanRow          `json:"spans,omitempty"`
-	// Ran and Waited are milliseconds, Waited by what the task waited for. The page adds a last span that continues.
+	// Ran is how long the task has run, and Waited is how long it has waited for each cause, in milliseconds. Neither
+	// includes a span that is still open; the browser adds that time.
 	Ran    int64            `json:"ran_ms"`
 	Waited map[string]int64 `json:"waited_ms,omitempty"`
 	// Partial means that the log has lost the first events of the task, so that its times are lower bounds.
@@ -83,11 +85,11 @@ type taskRow struct {
 // spanRow is the JSON form of a notifier.Span.
 type spanRow struct {
 	Status  notifier.Status `json:"status"`
-	For     string          `json:"for,omitempty"` // what it waits for
+	For     string          `json:"for,omitempty"` // what the task waits for
 	Try     int32           `json:"try"`
 	Outcome notifier.Status `json:"outcome,omitempty"` // how the attempt ended; set only in a RUNNING span
 	From    time.Time       `json:"from"`
-	To      time.Time       `json:"to,omitzero"` // zero: it continues
+	To      time.Time       `json:"to,omitzero"` // zero while the span is open
 }
 
 func headRowOf(w *notifier.Workflow, c view.Conditions) headRow {
@@ -200,7 +202,7 @@ func taskRowOf(w *notifier.Workflow, task *notifier.Task, c view.Conditions) tas
 
 func (row *taskRow) addSpan(span notifier.Span, of notifier.Attempt) {
 	next := spanRow{Status: span.Status, Try: of.Try, From: span.From, To: span.To}
-	length := span.Length(time.Time{}).Milliseconds() // 0 while it continues
+	length := span.Length(time.Time{}).Milliseconds() // 0 while the span is open
 	switch span.Status {
 	case notifier.StatusRunning:
 		row.Ran += length

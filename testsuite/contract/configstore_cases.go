@@ -17,7 +17,7 @@ import (
 // currentA is the key of whatever content the config "a" has now.
 var currentA = redisstate.ID("a")
 
-// defaultTTL selects the TTL of the store or of the config.
+// defaultTTL is the TTL argument that selects the default: the store's TTL, or the TTL that the config was saved with.
 const defaultTTL = 0
 
 func keepsContent(tb testing.TB, b ConfigStoreBackend) {
@@ -54,7 +54,8 @@ func keepsOverwritten(tb testing.TB, b ConfigStoreBackend) {
 	}
 }
 
-// Each writer reads by its own references while the others overwrite the config.
+// keepsContentUnderWriters has several writers overwrite one config concurrently. Each writer's references must return
+// the content that this writer saved.
 func keepsContentUnderWriters(tb testing.TB, b ConfigStoreBackend) {
 	const writers, rounds = 8, 15
 	var keys [writers * rounds]redisstate.Key // by version
@@ -254,7 +255,7 @@ func expires(tb testing.TB, b ConfigStoreBackend) {
 	b.open(tb).wantMissing(old)
 }
 
-// The config's own TTL applies, not the reader's.
+// extendsByUse checks that saving or reading a config extends it by the config's own TTL, and not by the reader's.
 func extendsByUse(tb testing.TB, b ConfigStoreBackend) {
 	s := b.open(tb)
 	saved := s.save("saved", v1)

@@ -11,7 +11,7 @@ type Exclusion struct {
 	mu     sync.Mutex
 	inside int // holders in the critical section
 	visits int
-	fence  uint64 // the highest so far
+	fence  uint64 // the highest fencing token so far
 	err    error
 }
 

@@ -20,8 +20,8 @@ type LockManagerBackend struct {
 	Open func(tb testing.TB, opts locking.Options) locking.LockManager
 	// Flush deletes all data, as FLUSHALL does. If it is nil, the suite omits the tests that need it.
 	Flush func(tb testing.TB)
-	// MayMissFollowers means that Lease.Follows may be false although there was no grant in
-	// between. That can happen with several masters, if one lags behind.
+	// MayMissFollowers means that Lease.Follows may be false although nobody else held the lock between the two leases.
+	// That can happen with several masters, if one lags behind.
 	MayMissFollowers bool
 }
 

@@ -28,7 +28,8 @@ func (b LockManagerBackend) open(tb testing.TB) testLocker {
 // longTTL is so long that no lease expires on a busy machine.
 const longTTL = time.Minute
 
-// longLeases acquires with longTTL, unless the backend has set a quarantine that forbids that.
+// longLeases is a LockManager that acquires leases with longTTL. It falls back to the manager's own TTL if the backend
+// has set a Quarantine that is too short for longTTL.
 type longLeases struct{ locking.LockManager }
 
 func (m longLeases) Acquire(ctx context.Context, resource string, opts ...locking.Option) (*locking.Lease, error) {

@@ -41,7 +41,8 @@ func OfMarshaled(text []byte) ([]byte, error) {
 }
 
 const (
-	// maxDepth is the deepest nesting that encoding/json decodes. It encodes more.
+	// maxDepth is the deepest nesting that encoding/json decodes. It can encode deeper values, but they could not be
+	// read back.
 	maxDepth = 10_000
 	tooDeep  = "is nested more than 10,000 levels deep; flatten it"
 	// maxSortedInPlace is the size in bytes of the largest object whose members are sorted immediately. The members of
@@ -54,13 +55,14 @@ var (
 	errTooDeep = errors.New("it " + tooDeep)
 )
 
-// isTooDeep reports whether encoding/json has rejected a text because of maxDepth. It has no error value for that.
+// isTooDeep reports whether encoding/json has rejected a text because of maxDepth. It matches the message, because
+// encoding/json exports no error for that case.
 func isTooDeep(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "exceeded max depth")
 }
 
 func rewrite(compact []byte) ([]byte, error) {
-	w := writer{in: compact, out: make([]byte, 0, len(compact))} // the canonical form is not longer
+	w := writer{in: compact, out: make([]byte, 0, len(compact))} // the output is never longer than the input
 	if err := w.value(); err != nil {
 		return nil, err
 	}
@@ -76,14 +78,14 @@ func rewrite(compact []byte) ([]byte, error) {
 type writer struct {
 	in, out  []byte
 	sorted   []byte // buffer for the members of an object
-	depth    int    // arrays and objects that are open
+	depth    int    // number of arrays and objects that are open
 	unsorted []unsortedObject
 }
 
 // unsortedObject is a large object whose members are still in their original order, in out[start:end].
 type unsortedObject struct {
 	start, end int
-	members    []member // sorted
+	members    []member // sorted by name
 }
 
 // copy copies the next n bytes.
@@ -125,7 +127,7 @@ func (w *writer) literal() {
 			return
 		}
 	}
-	w.copy(len(w.in)) // it is the whole document
+	w.copy(len(w.in)) // the literal is the whole document
 }
 
 func (w *writer) array() error {
@@ -144,7 +146,7 @@ func (w *writer) array() error {
 
 // member is the position of an object's member in out.
 type member struct {
-	name       []byte // decoded
+	name       []byte // without quotes and escapes
 	start, end int    // "name":value is out[start:end]
 }
 
@@ -189,10 +191,11 @@ func ascending(members []member) bool {
 	return true
 }
 
-// rearrange puts the members of an object into this order. They start at out[first].
+// rearrange reorders the object whose members start at out[first], to match the order of the slice members. For a large
+// object it only records the order, which appendSorted applies at the end.
 func (w *writer) rearrange(first int, members []member) {
 	if len(w.out)-first > maxSortedInPlace {
-		// slices.Clone would move the caller's array to the heap, for small objects too.
+		// Copy with append. slices.Clone would make the caller's array escape to the heap, even for small objects.
 		w.unsorted = append(w.unsorted, unsortedObject{start: first, end: len(w.out), members: append([]member(nil), members...)})
 		return
 	}
@@ -224,7 +227,7 @@ func (w *writer) appendSorted(text []byte, start, end int) []byte {
 	}
 }
 
-// decoded returns the content of a string.
+// decoded returns the content of a JSON string, without its quotes and with its escapes resolved.
 func decoded(text []byte) []byte {
 	if bytes.IndexByte(text, '\\') < 0 {
 		return text[1 : len(text)-1]

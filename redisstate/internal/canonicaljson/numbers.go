@@ -85,8 +85,8 @@ func restoreFloats(v reflect.Value, visited map[uintptr]bool) {
 	}
 }
 
-// exactFloat returns the float64 of a number, and whether that has the same digits: either when it is formatted
-// with as many digits, or with as few as identify a float64.
+// exactFloat converts a number to a float64, and reports whether no digits were lost. That is the case if formatting
+// the float64 reproduces the digits, either at the number's own precision or in the shortest form.
 func exactFloat(number json.Number) (f float64, exact bool) {
 	f, err := number.Float64()
 	if err != nil {

@@ -18,7 +18,7 @@ func ReadsBack(t reflect.Type) bool {
 	return reads
 }
 
-// readsBack examines a type and all that it contains. seen ends the recursion in recursive types.
+// readsBack computes the result of ReadsBack, without the cache. seen ends the recursion in recursive types.
 func readsBack(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return true

@@ -18,7 +18,7 @@ import (
 // Cache keeps values of type V. It is safe for concurrent use.
 type Cache[V Sized] struct {
 	entries *otter.Cache[Key, V]
-	off     bool // it keeps nothing
+	off     bool // the cache is disabled
 	hits    prometheus.Counter
 	misses  prometheus.Counter
 }
@@ -49,7 +49,7 @@ func New[V Sized](maxBytes int64, m *telemetry.Metrics) (*Cache[V], error) {
 	}, nil
 }
 
-// Get returns a config, and counts a hit or a miss. A key without a digest is neither.
+// Get returns a config, and counts a hit or a miss. A key without a digest is never found, and is not counted.
 func (c *Cache[V]) Get(key Key) (value V, found bool) {
 	if c.off || key.Digest == "" {
 		return value, false
