@@ -23,8 +23,8 @@ func WithLimit(ctx workflow.Context, name string, n int) workflow.Context {
 // Spend charges tokens to the budget of the running activity's task queue (see [Limit]). While the
 // budget is in debt, no activity of that queue starts on any worker.
 //
-// Call it with what a model call has used. Or call it before with an estimate, and afterwards with
-// the difference, which may be negative. Spend does not wait for Redis.
+// Call it with the number of tokens that a model call has used. Or call it before the model call with an estimate, and
+// afterwards with the difference, which may be negative. Spend does not wait for Redis.
 //
 // It fails only if the activity does not run under a queue limit, which local activities and the
 // activities of Temporal's sessions never do. The worker logs that once. Do not return that error from

@@ -10,8 +10,8 @@ type background struct {
 	closing context.Context // canceled by Close
 	cancel  context.CancelFunc
 
-	mu    sync.Mutex     // guards the start of tasks against Close
-	tasks sync.WaitGroup // acquisitions, leases, requests
+	mu    sync.Mutex     // keeps beginTask from racing with Close
+	tasks sync.WaitGroup // counts running Acquire calls, held leases and requests in flight
 }
 
 func newBackground() *background {
@@ -31,7 +31,7 @@ func (b *background) beginTask() bool {
 	return true
 }
 
-// stop cancels the context closing, and returns a channel that closes when all tasks have ended.
+// stop cancels b.closing, and returns a channel that closes when all tasks have ended.
 func (b *background) stop() <-chan struct{} {
 	b.mu.Lock()
 	b.cancel()

@@ -34,19 +34,20 @@ const maxHolder = 256
 type holder struct {
 	By string `json:"by"` // Options.Holder
 	At int64  `json:"at"` // when it requested the lock: microseconds on the clock of its machine
-	// Yields is true if the holder's version leaves wake-ups to older waiters (see legacyTTL). grant.lua expects it right
-	// after At.
+	// Yields is true if the holder runs version 0.9.0 or later, which lets processes that have waited longer go first
+	// (see legacyTTL). grant.lua expects this field right after At.
 	Yields   bool   `json:"yields,omitempty"`
 	Task     string `json:"task,omitempty"`
 	Workflow string `json:"workflow,omitempty"`
 	Places   int    `json:"of,omitempty"`      // the argument of WithPlaces
 	Highest  int    `json:"highest,omitempty"` // the argument of WithHighestPlace
-	Fence    uint64 `json:"fence,omitempty"`   // only in a hold, and on a master that got the lock after a renewal
+	// Fence is the fencing token. It is set only in a hold, and in a lock that was restored to a master after a renewal.
+	Fence uint64 `json:"fence,omitempty"`
 	// Hold is nil for a lease. hold.lua expects it right after Fence.
 	Hold *hold.Run `json:"hold,omitempty"`
 }
 
-// text returns the stored form.
+// text returns the holder as the JSON that Redis stores.
 func (h holder) text() string {
 	text, _ := json.Marshal(h) // strings and numbers can always be encoded
 	return string(text)
@@ -62,7 +63,7 @@ func (h holder) since() time.Time {
 	return time.UnixMicro(h.At)
 }
 
-// older returns the holder that has held its lock for longer. It prefers a known one.
+// older returns the holder that has held its lock for longer. If one of the two is unknown (At is 0), it returns the other.
 func older(a, b holder) holder {
 	if a.At == 0 || (b.At != 0 && b.At < a.At) {
 		return b

@@ -5,12 +5,12 @@ import "github.com/compozy/temporal-redis/internal/keys"
 // lockKeys are the keys of one lock, or of one permit of a limit. They share a hash slot.
 type lockKeys struct {
 	lock    string // string: a token and a holder; expires after the TTL
-	fence   string // sorted set: the counter
-	grant   string // string: copy of the last lock
+	fence   string // sorted set: the fencing token counter
+	grant   string // string: a copy of the most recently granted lock, for Lease.Follows
 	queue   string // sorted set: wake-ups that no waiter has taken yet; one for all permits of a limit
 	waiters string // string: the waiter lists; one key for all permits of a limit
 
-	// Only permits have these.
+	// The remaining fields are set only for a permit.
 	permit       int
 	permitPrefix string // the key of a permit is this prefix followed by its number
 	reserved     string // string: the highest permit number that a waiter has reserved, and the waiter's name

@@ -39,8 +39,8 @@ type Lease struct {
 	mu                sync.Mutex  // guards this block, and the call of cancel
 	validUntil        instant     // when the lease ends unless it is renewed
 	renewErr          error       // the result of the last renewal
-	renewAt           instant     // when the next renewal is due; never while one is running
-	checkTimer        *time.Timer // calls check, so that a lease needs no goroutine in between
+	renewAt           instant     // when the next renewal is due; far in the future while a renewal is running
+	checkTimer        *time.Timer // calls check; with a timer, an idle lease needs no goroutine
 	stopWatchingClose func() bool
 
 	release    sync.Once
@@ -124,8 +124,8 @@ func (l *Lease) remaining(now instant) time.Duration {
 }
 
 const (
-	// watchEvery is the interval at which a holder compares the clocks: timers stop while a
-	// machine is suspended.
+	// watchEvery is the longest time between two checks of whether a lease has expired. A single timer for the expiry
+	// could fire too late, because timers stop while the machine is suspended.
 	watchEvery = time.Second
 	// retryEvery is the longest average delay after a failed renewal or release in the background.
 	retryEvery = time.Second
@@ -160,7 +160,7 @@ func (l *Lease) Renew(ctx context.Context) error {
 func (l *Lease) start() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.manager.tasks.Add(1) // see finish
+	l.manager.tasks.Add(1) // whoever ends the lease calls Done; see finish
 	l.renewAt = l.acquired.add(l.renewEvery)
 	l.checkTimer = time.AfterFunc(l.nextCheckIn(), l.check)
 	l.stopWatchingClose = context.AfterFunc(l.manager.closing, func() { l.lose(telemetry.LostClosed, ErrClosed) })
@@ -173,7 +173,7 @@ func (l *Lease) nextCheckIn() time.Duration {
 }
 
 // check ends the lease if it is no longer valid. Otherwise it starts a renewal if one is due, and schedules the next
-// check. Each renewal has its own goroutine, so that a silent Redis cannot delay the end.
+// check. Each renewal has its own goroutine, so that an unresponsive Redis cannot keep the lease from expiring on time.
 func (l *Lease) check() {
 	l.loseIfExpired()
 	l.mu.Lock()
@@ -250,7 +250,7 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 		// Include only the text of the cause: the error must not match ErrLost.
 		return fmt.Errorf("locking: release: %w: %s", ErrNotHeld, context.Cause(l.ctx).Error())
 	}
-	defer l.manager.tasks.Done() // see finish
+	defer l.manager.tasks.Done() // matches the Add in start
 
 	tel := l.telemetry
 	ctx, span := tel.StartCall(ctx, telemetry.SpanLockRelease)
@@ -264,7 +264,8 @@ func (l *Lease) releaseOnce(ctx context.Context) error {
 	return err
 }
 
-// releaseRetries is how long Release retries, in order to learn whether the lease was held until then.
+// releaseRetries is how long Release retries after transient errors. It needs a reply from Redis to report whether the
+// lease was still held.
 const releaseRetries = time.Second
 
 // free releases the lock, and retries briefly while the error is transient.
@@ -314,7 +315,8 @@ func (l *Lease) loseIfExpired() {
 	}
 }
 
-// lose ends the lease before its release. why may be nil.
+// lose ends the lease as lost, and releases its lock in the background. reason is a key of lossText, and why is the
+// underlying error, or nil.
 func (l *Lease) lose(reason string, why error) {
 	cause := fmt.Errorf("locking: %w: %s", ErrLost, lossText[reason])
 	if why != nil {
@@ -326,7 +328,7 @@ func (l *Lease) lose(reason string, why error) {
 	}
 	l.recordLoss(reason, cause)
 	go func() {
-		defer l.manager.tasks.Done()               // see finish
+		defer l.manager.tasks.Done()               // matches the Add in start
 		_ = l.requestRelease(context.Background()) // a master may still have the lock
 	}()
 }
@@ -351,8 +353,8 @@ func (l *Lease) recordLoss(reason string, cause error) {
 	log.Log(context.Background(), level, "lease lost", "reason", reason, "held", held, "error", cause)
 }
 
-// finish ends the lease, and reports whether it was held until then. If so, the caller takes over the lease's task of
-// the Manager: it must release the lock, and then call tasks.Done.
+// finish ends the lease, and reports whether it was held until then. If so, the caller must release the lock, and then
+// call tasks.Done, for which Manager.Close waits.
 func (l *Lease) finish(cause error) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

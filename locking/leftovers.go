@@ -9,8 +9,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// maxLeftovers limits the leftovers of a master. Any more locks are left to expire. The first ones matter most:
-// their requests were in flight when the master stopped.
+// maxLeftovers limits how many unconfirmed releases are retried for one master. Further locks are left to expire. The
+// earliest locks matter most, because their requests were in flight when the master stopped responding.
 const maxLeftovers = 10_000
 
 // leftovers are the locks whose release one master has not confirmed. One goroutine releases them one by one, until
@@ -19,11 +19,11 @@ const maxLeftovers = 10_000
 type leftovers struct {
 	*background
 	mu    sync.Mutex
-	locks []*leftover  // the goroutine runs while there are any, and releases the first
+	locks []*leftover  // the queue of locks to release; releaseAll runs as long as it is not empty
 	ids   map[any]bool // the ids of the entries in locks
 }
 
-// leftover is one lock or hold on the master.
+// leftover is a lock or hold whose release has to be retried.
 type leftover struct {
 	id      any
 	release func(context.Context) error

@@ -14,7 +14,7 @@ const checkLineEvery = 100 * time.Millisecond
 // It reports that wait to the activity through package outage. While the calls ahead get no grants, Redis may be
 // hanging, so lineWatch then also reports a Redis call in progress. The zero value is a stopped watch.
 type lineWatch struct {
-	grants   uint64 // how many grants the queue had got at the last check
+	grants   uint64 // the local queue's count of granted leases at the last check
 	endLine  func() // ends the reported wait; nil if the watch is stopped
 	endStall func() // ends the reported Redis call; nil if there is none
 }

@@ -58,7 +58,7 @@ func (h Held) name() locklist.Name {
 	return locklist.Name{Resource: h.Resource, Permit: h.Place, TaskQueue: h.TaskQueue}
 }
 
-// rank sorts the permits of task queues after the rest.
+// rank returns a sort key that puts the permits of task queues after all other locks and permits.
 func (h Held) rank() int {
 	if h.TaskQueue {
 		return 1
@@ -81,7 +81,7 @@ type listing struct {
 
 	mu             sync.Mutex // all servers are queried concurrently
 	locks          map[locklist.Name][]storedLock
-	waiters        map[string]int // by waiterName
+	waiters        map[string]int // the number of waiting calls according to CLIENT LIST, by waiterName
 	crowds         map[string]int // the number of waiting calls in each waiter list, by its key
 	waitersUnknown bool
 }
@@ -91,7 +91,7 @@ type storedLock struct {
 	token   string
 	holder  holder
 	ttl     time.Duration
-	counter uint64 // of fencing tokens
+	counter uint64 // the value of the fencing token counter
 }
 
 func newListing(q *quorum, space keys.Space, query locklist.Query) *listing {
@@ -119,7 +119,8 @@ func (l *listing) scan(ctx context.Context) ([]Held, error) {
 		return held, err
 	}
 	if current, err := newListing(l.quorum, l.space, l.query).read(ctx, scan.namesToReadAgain(held)); err == nil {
-		// After an error the first result stands, because an unresponsive master may have used up the caller's deadline.
+		// Use the second read only if it succeeds. It can fail merely because an unresponsive master has used up the
+		// caller's deadline.
 		held = current
 	}
 	return held, nil
@@ -162,7 +163,8 @@ func (l *listing) collect(ctx context.Context, find func(master int) (locklist.N
 	return all, nil
 }
 
-// heldAmong returns the names that one master has. Most permits of most limits are free, and cost only this one command.
+// heldAmong returns the subset of names that are held on one master. It costs one GET for each name, and saves reading
+// the details of free permits, which are the majority.
 func (l *listing) heldAmong(ctx context.Context, client redis.UniversalClient, names locklist.Names) (locklist.Names, error) {
 	values := make(map[locklist.Name]*redis.StringCmd, len(names))
 	err := readInBatches(ctx, client, names, func(pipe redis.Pipeliner, name locklist.Name) {
@@ -177,7 +179,7 @@ func (l *listing) heldAmong(ctx context.Context, client redis.UniversalClient, n
 	return held, err
 }
 
-// addLocks adds what one master stores for the names.
+// addLocks reads the value, TTL and fencing token counter of each named lock from one master, and adds them to l.locks.
 func (l *listing) addLocks(ctx context.Context, client redis.UniversalClient, names locklist.Names) error {
 	type reply struct {
 		value   *redis.StringCmd
@@ -215,7 +217,8 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 	clients, err := server.ClientList(ctx).Result()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	masterIsDown := errors.Is(wrap("locking: list", err), ErrUnavailable) // then no waiter blocks on it
+	// No waiter blocks on a master that is down, so the count is still complete.
+	masterIsDown := errors.Is(wrap("locking: list", err), ErrUnavailable)
 	if err != nil && !masterIsDown {
 		l.waitersUnknown = true
 	}
@@ -226,7 +229,8 @@ func (l *listing) addWaiters(ctx context.Context, server redis.UniversalClient) 
 	}
 }
 
-// addCrowds reads the waiter lists of one master, because CLIENT LIST misses the waiters that sleep.
+// addCrowds adds the counts from one master's waiter lists to l.crowds. They are needed because CLIENT LIST shows only
+// the waiters that block in Redis, and not those that sleep between requests.
 func (l *listing) addCrowds(ctx context.Context, client redis.UniversalClient, names locklist.Names) {
 	distinct := make(locklist.Names)
 	for name := range names {
@@ -246,7 +250,7 @@ func (l *listing) addCrowds(ctx context.Context, client redis.UniversalClient, n
 	}
 }
 
-// describe returns what most masters report about a lock.
+// describe builds the Held for a lock. If the masters disagree, it describes the holder that the most masters report.
 func (l *listing) describe(name locklist.Name) Held {
 	copies := withCommonestToken(l.locks[name])
 	held := Held{Resource: name.Resource, Place: name.Permit, Masters: len(copies), Fence: fenceOf(copies), Waiters: l.waitersFor(name)}
@@ -285,8 +289,9 @@ func keysOfName(space keys.Space, name locklist.Name) lockKeys {
 	return keysOf(spaceOf(space, name.TaskQueue), name.Resource, name.Permit)
 }
 
-// readInBatches sends the commands that add queues for each name, in pipelines. A missing key is not an error. The names
-// are sorted, so that all masters read a name at about the same time, and agree on its holder.
+// readInBatches calls add to queue the commands for each name, and sends them in pipelines of namesPerTrip names. A
+// missing key is not an error. The names are sorted, so that all masters read a name at about the same time, and agree
+// on its holder.
 func readInBatches(ctx context.Context, client redis.UniversalClient, names locklist.Names, add func(redis.Pipeliner, locklist.Name)) error {
 	sorted := slices.SortedFunc(maps.Keys(names), func(a, b locklist.Name) int {
 		return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Permit, b.Permit))
@@ -316,8 +321,9 @@ func withCommonestToken(copies []storedLock) []storedLock {
 	return slices.DeleteFunc(slices.Clone(copies), func(stored storedLock) bool { return stored.token != token })
 }
 
-// fenceOf returns the fencing token of a lease. A master that got the lock after a renewal stores the token with
-// the holder. Without such a master, no counter has changed since the grant, when a majority stored the token.
+// fenceOf returns the fencing token of a lease, given the masters' copies of its lock. A copy that was restored after a
+// renewal contains the fencing token. If there is no such copy, no counter has changed since a majority stored the
+// token at the grant, so the most common counter value is the token.
 func fenceOf(copies []storedLock) uint64 {
 	var counters []uint64
 	for _, stored := range copies {

@@ -17,7 +17,7 @@ import (
 const (
 	// scanCount is the COUNT of SCAN: about how many keys Redis examines per reply.
 	scanCount = 1000
-	// longScan is the duration from which the result of a scan is read again. See keyScan.namesToReadAgain.
+	// If a scan takes longScan or more, the locks that it found are read a second time. See keyScan.namesToReadAgain.
 	longScan = time.Second
 )
 
@@ -101,7 +101,7 @@ func (s *keyScan) names() locklist.Names {
 // times. Without a second read, a limit with half of its permits in use would be listed with a quarter.
 func (s *keyScan) namesToReadAgain(held []Held) locklist.Names {
 	names := s.names()
-	sizes := make(map[locklist.Name]int) // by the name without its permit
+	sizes := make(map[locklist.Name]int) // the number of permits of each limit; the keys have Permit set to noPermit
 	grow := func(limit locklist.Name, size int) {
 		limit.Permit = noPermit
 		sizes[limit] = max(sizes[limit], size)

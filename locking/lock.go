@@ -16,7 +16,7 @@ const opTimeout = 3 * time.Second
 
 // masters is what a Manager needs from the Redis masters. quorum implements it, and tests have a fake.
 type masters interface {
-	// lock returns the lock of a new token, without I/O.
+	// lock returns a lock that has a new random token and is not yet obtained. It does no I/O.
 	lock(c claim) lock
 	// wait blocks until a release wakes the waiter, or the given time has passed. It returns the released permit,
 	// or noPermit for a lock.
@@ -36,8 +36,8 @@ type masters interface {
 	grantsIn(ctx context.Context) ([]time.Duration, error)
 }
 
-// lock is the lock of one token on the masters. redlock.go implements it. It is safe for concurrent use, except
-// that obtain must not be called concurrently.
+// lock represents a lock on all masters, identified by one random token. redlock.go implements it. It is safe for
+// concurrent use, except that obtain must not be called concurrently.
 type lock interface {
 	// obtain requests the lock and returns its fencing token. It may be retried if Redis did not respond. It
 	// returns a *refusal if the masters do not grant the lock.
@@ -45,7 +45,8 @@ type lock interface {
 	// undo releases whatever a failed obtain got or may have got. It waits only briefly, and finishes in the
 	// background.
 	undo()
-	// takenPermits returns the other permits that the last obtain found taken, in ascending order, if it counted them.
+	// takenPermits returns, in ascending order, the permits that others held at the last call of obtain. It is empty
+	// unless that request counted them; see WithHighestPlace.
 	takenPermits() []int
 	heldLock
 }
@@ -61,7 +62,7 @@ type heldLock interface {
 	follows(earlier heldLock) bool
 }
 
-// claim is what a request asks of the masters.
+// claim holds the parameters of a request for a lock or permit.
 type claim struct {
 	keys   lockKeys
 	holder holder
@@ -77,14 +78,14 @@ type search struct {
 	sharedKey string // if not empty, share the search with other waiters under this key
 }
 
-// waiter is the first acquisition of a process for its target, while it waits for a release.
+// waiter describes the Acquire call at the head of a local queue while that call waits for a release.
 type waiter struct {
 	target
 	keys      lockKeys // the keys of the lock, or of any permit of the limit
 	inProcess int      // number of acquisitions of this process that wait, this one included
 
 	rank   urgency.Waiter
-	passes *atomic.Int32 // counts the wake-ups that it passes on to more urgent processes; nil if it keeps them
+	passes *atomic.Int32 // counts the wake-ups passed on to processes with a higher priority; nil if the waiter passes none on
 }
 
 // The masters return these errors. Their other errors are of type *rediserr.Error.
@@ -98,12 +99,12 @@ type refusal struct {
 	token    string        // the holder's token; set only in the refusal of a single master
 	holder   holder        // who holds the lock; for a limit, who has held a permit longest; zero if unknown
 	free     []int         // other permits of the limit that are free
-	grantsIn time.Duration // the rest of the quarantine, if that is the reason; else 0
-	legacyAt int64         // the latest holder.At among the holders without holder.Yields; 0: none
+	grantsIn time.Duration // the remaining quarantine of restarted masters, if that caused the refusal; otherwise 0
+	legacyAt int64         // the latest holder.At among holders that run a version before 0.9.0; 0 if there are none
 
-	// Only refusals of the quorum have these.
+	// The remaining fields are set only in the combined refusal of all masters.
 	split bool      // a minority of the masters granted the lock, or no majority named one holder
-	at    time.Time // when an acquisition started to wait because of it
+	at    time.Time // when the Acquire call received this refusal and started to wait
 }
 
 func (*refusal) Error() string        { return errHeld.Error() }

@@ -34,7 +34,7 @@ type Manager struct {
 	now        clock
 	quarantine time.Duration // see Options.Quarantine; no lease may have a longer TTL; 0 means none
 
-	onRefusal func(name string, permits int, oldest time.Time) // see hold.Store; may be nil
+	onRefusal func(name string, permits int, oldest time.Time) // the callback set by hold.Store.OnRefusal; may be nil
 
 	unavailable atomic.Bool // the last request failed because of an outage
 

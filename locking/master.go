@@ -17,15 +17,15 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// silentAfter is how long a master may leave requests without any reply before it counts as silent. Then nobody
-// waits for it once a majority has responded, and waiters block on another one.
+// silentAfter is how long a master may leave requests without any reply before it counts as silent. A request does not
+// wait for a silent master once a majority has responded, and waiters block on another master.
 const silentAfter = 500 * time.Millisecond
 
 // master is one Redis master.
 type master struct {
 	client     redis.UniversalClient
 	waiting    redis.UniversalClient // has separate connections for blocking waits; nil if waiters have to poll
-	pollers    chan struct{}         // has an element for each waiter in a short pause; see maxQuickPollers
+	pollers    chan struct{}         // a semaphore for the waiters that poll at short intervals; see maxQuickPollers
 	renewer    *renewer
 	quarantine time.Duration // see Options.Quarantine; 0: none
 	maxSilence time.Duration // silentAfter, except in tests
@@ -34,12 +34,12 @@ type master struct {
 	repeats    *repeats
 
 	deniesBlocking atomic.Bool               // the last BZPOPMIN was denied or unknown
-	keyDeniedAt    atomic.Pointer[time.Time] // see keyDenialTTL; nil if no key of BZPOPMIN was denied yet
+	keyDeniedAt    atomic.Pointer[time.Time] // when an ACL last denied a key of BZPOPMIN, or nil; see keyDenialTTL
 	askedAt        atomic.Pointer[time.Time] // when the first request since the last reply was sent; nil if there is none
 
-	oneServer bool                    // the client has a single server, and changes counts its new connections
-	changes   *atomic.Int64           // counts the events after which a different process, or one with different data, may respond
-	process   atomic.Pointer[process] // from the last reply to INFO
+	oneServer bool                    // the client talks to a single server, so each new connection increments the changes counter
+	changes   *atomic.Int64           // counts signs of a restart or failover: new connections and lost locks
+	process   atomic.Pointer[process] // the Redis process, as described by the last reply to INFO
 	restarts  sync.Map                // the ids of the processes that logRestart has logged
 }
 
@@ -114,7 +114,7 @@ func (m *master) respondingProcess(ctx context.Context, key string) (*process, e
 	return p, nil
 }
 
-// grantsIn returns how long after the given time a process of this master is still in quarantine, or 0.
+// grantsIn returns how much of the quarantine of the Redis process p remains at the given time, or 0 if none does.
 func (m *master) grantsIn(p *process, at time.Time) time.Duration {
 	if m.quarantine == 0 || p.started.IsZero() {
 		return 0
@@ -122,7 +122,7 @@ func (m *master) grantsIn(p *process, at time.Time) time.Duration {
 	return max(m.quarantine-at.Sub(p.started), 0)
 }
 
-// logRestart logs a process of this master that is in quarantine, once.
+// logRestart logs a warning if the Redis process p is in quarantine after a restart. It warns once for each process.
 func (m *master) logRestart(p *process) {
 	left := m.grantsIn(p, time.Now())
 	if left == 0 {
@@ -134,7 +134,8 @@ func (m *master) logRestart(p *process) {
 	}
 }
 
-// popOwn waits for a wake-up that the waiter may keep, and returns its permit. It returns redis.Nil if none came in time.
+// popOwn calls pop until it gets a wake-up that is not passed on to a more urgent process, and returns the released
+// permit. It returns redis.Nil if no such wake-up arrives in time.
 func (m *master) popOwn(ctx context.Context, w waiter, atMost time.Duration) (permit int, err error) {
 	for end := time.Now().Add(atMost); atMost > 0; atMost = time.Until(end) {
 		if permit, err = m.pop(ctx, w, atMost); !errors.Is(err, errPassedOn) {
@@ -146,7 +147,8 @@ func (m *master) popOwn(ctx context.Context, w waiter, atMost time.Duration) (pe
 
 // pop waits for one wake-up, and returns its permit. It returns errPassedOn if a more urgent process has taken it.
 func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permit int, err error) {
-	if m.waiting == nil || w.onlyPermit != noPermit { // the wake-ups of a limit are for waiters that take any permit
+	// A waiter for one specific permit has to poll, because a limit's wake-ups are meant for waiters that accept any permit.
+	if m.waiting == nil || w.onlyPermit != noPermit {
 		return 0, errCannotBlock
 	}
 	ctx, cancel := context.WithTimeout(ctx, atMost+2*pollEvery)
@@ -158,7 +160,7 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 
 	seconds := max(atMost, time.Millisecond).Seconds()
 	pipe := server.Pipeline()
-	pipe.ClientSetName(ctx, w.connectionName()) // for List; it may fail
+	pipe.ClientSetName(ctx, w.connectionName()) // lets List count the waiters; a failure is harmless
 	args := []any{"bzpopmin", w.keys.queue}
 	deniedAt := m.keyDeniedAt.Load()
 	usesListQueues := deniedAt == nil || time.Since(*deniedAt) >= keyDenialTTL
@@ -217,7 +219,7 @@ func (m *master) sendWakeUp(queue string, permit int) {
 func (m *master) offerWakeUp(ctx context.Context, queue string, permit int) bool {
 	pipe := m.client.Pipeline()
 	addWakeUp(ctx, pipe, queue, permit)
-	takenBack := pipe.ZRem(ctx, queue, wakeUpMember(permit)) // Redis serves a blocked connection first
+	takenBack := pipe.ZRem(ctx, queue, wakeUpMember(permit)) // removes nothing if a blocked connection has already popped the wake-up
 	_, err := pipe.Exec(ctx)
 	return err == nil && takenBack.Val() == 0
 }

@@ -16,16 +16,16 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// masterLock is the lock of one token on one master.
+// masterLock is the state of a quorumLock on one master.
 type masterLock struct {
 	*master
 	keys  *lockKeys
 	token string
-	vote  atomic.Pointer[vote] // nil: the master has not granted it
+	vote  atomic.Pointer[vote] // the master's last grant of this lock; nil if there was none
 
-	mu         sync.Mutex // held during a request, so that a release follows the grant
+	mu         sync.Mutex // held during each request, so that a release cannot overtake the request for the lock
 	scripts    scripter
-	granted    *redislock.Lock // uses scripts; nil: the master does not have the lock, as far as its replies show
+	granted    *redislock.Lock // sends its commands through the scripts field; nil unless replies show that the master has the lock
 	unanswered bool            // the last request for the lock got no reply, so the master may have it
 	ended      bool            // a release has started, so no request for the lock may follow
 	freed      bool            // a release has succeeded, or got no reply
@@ -63,7 +63,7 @@ const reservationTTL = maxBlock + 400*time.Millisecond
 type grantRequest struct {
 	text   string // the holder, which Redis stores after the token
 	ttl    time.Duration
-	fence  uint64 // see proposeFence
+	fence  uint64 // the proposed fencing token; see proposeFence
 	search search
 }
 
@@ -95,7 +95,7 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 	}
 	if refused != nil {
 		l.granted = nil
-		if l.quarantine == 0 { // the uptime is irrelevant
+		if l.quarantine == 0 { // without a quarantine, there is no need to read the master's uptime
 			return refused
 		}
 	}
@@ -208,7 +208,8 @@ func (l *masterLock) renew(ctx context.Context, deadline time.Time, ttl time.Dur
 
 // extendHistory resets the TTLs of the fencing token counter and of the copy of the lock.
 func (l *masterLock) extendHistory(ctx context.Context, client redis.UniversalClient) {
-	// Pipelines may have a pool of their own, whose dead connections must not use up the time of the renewal.
+	// Use only half of the remaining time. Pipelines may have a separate connection pool, and a dead connection in it
+	// must not make the renewal time out.
 	ctx, cancel := context.WithTimeout(ctx, time.Until(deadlineOf(ctx))/2)
 	defer cancel()
 	pipe := client.Pipeline()
@@ -240,8 +241,9 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 	defer l.mu.Unlock()
 	l.ended = true
 	if l.granted == nil && l.unanswered {
-		// The master may have executed the request, even long after it timed out. redislock releases only
-		// what it has seen granted, and it grants again to the same token.
+		// The master may have granted the lock, even long after the request timed out. redislock can release only a
+		// lock that it has obtained, so obtain the lock again first. That succeeds if the master already has the same
+		// token.
 		if err := l.take(ctx, grantRequest{ttl: MinTTL}, nothingBehind); err != nil {
 			return wrap("locking: release", err)
 		}

@@ -57,7 +57,7 @@ func (o Options) withDefaults() Options {
 	if o.Holder == "" {
 		o.Holder = defaultHolder()
 	}
-	if o.TTL >= MinTTL { // validate rejects a shorter one, and quotes it as given
+	if o.TTL >= MinTTL { // leave a TTL that is too short unchanged, so that the error of validate quotes it exactly
 		o.TTL = o.TTL.Truncate(time.Millisecond)
 	}
 	return o
@@ -92,7 +92,7 @@ func (o Options) validate() error {
 	return errors.Join(errs...)
 }
 
-// quarantine returns the quarantine for a number of masters; 0: none.
+// quarantine returns the effective Options.Quarantine for the given number of masters, or 0 if there is no quarantine.
 func (o Options) quarantine(masters int) time.Duration {
 	if o.Quarantine == 0 && masters > 1 {
 		return o.TTL

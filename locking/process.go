@@ -17,10 +17,10 @@ type process struct {
 	// id identifies the process and its replication history. As long as it stays the same, the master has not lost
 	// a grant. It is empty if unknown.
 	id      string
-	started time.Time // up to a second after its true start; zero: unknown
-	clock   uint64    // its time in microseconds
-	at      instant   // when it responded
-	changes int64     // master.changes before the query
+	started time.Time // the estimated start time, up to a second too late; zero if unknown
+	clock   uint64    // the server's reply to TIME, in Unix microseconds
+	at      instant   // when that reply arrived, by this machine's clocks
+	changes int64     // the value of master.changes before the query
 }
 
 // queryProcess queries a server for its process and its clock.

@@ -144,12 +144,13 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 	}
 	home, end := q.home(w.keys), time.Now().Add(atMost)
 	popped := make(chan wakeUp)
-	q.tasks.Go(func() { // go-redis does not interrupt a read when its context is canceled
+	// Block in a separate goroutine, because go-redis does not interrupt a read when its context is canceled.
+	q.tasks.Go(func() {
 		permit, err := home.popOwn(ctx, w, atMost)
 		select {
 		case popped <- wakeUp{permit, err}:
 		case <-ctx.Done():
-			if err == nil { // the wake-up belongs to the next waiter
+			if err == nil { // the caller has gone, so pass the wake-up on to the next waiter
 				home.sendWakeUp(w.keys.queue, permit)
 			}
 		}
@@ -171,13 +172,15 @@ func (q *quorum) wait(ctx context.Context, w waiter, atMost time.Duration) (perm
 
 func (q *quorum) checkIn(ctx context.Context, w waiter, e listEntry, waited time.Duration) (checkInReply, error) {
 	home := q.home(w.keys)
-	if home.waiting == nil || home.deniesBlocking.Load() { // the waiter polls, and has no wake-ups to leave to others
+	if home.waiting == nil || home.deniesBlocking.Load() { // a waiter that polls gets no wake-ups, so the waiter list is of no use to it
 		return checkInReply{}, errCannotBlock
 	}
 
 	var reply checkInReply
 	done := make(chan error, 1)
-	q.tasks.Go(func() { // a timeout as short as checkInWait would close the connections to a slow master
+	// The request runs in the background with the full opTimeout. A timeout as short as checkInWait would close the
+	// connections to a slow master.
+	q.tasks.Go(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), opTimeout)
 		defer cancel()
 		var err error
@@ -200,8 +203,9 @@ func (q *quorum) checkOut(w waiter, e listEntry) {
 	q.tasks.Go(func() { _, _ = q.checkIn(telemetry.Untraced(context.Background()), w, e, 0) }) // after an error, the entry expires
 }
 
-// home returns the master on which the waiters of a resource block: the one that its name selects, or the next
-// one that is not silent. Processes agree on it if they have the masters in the same order.
+// home returns the master on which the waiters of a resource block. A hash of the resource's name selects the master.
+// If that master is unresponsive, the next responsive one is used. All processes make the same choice if they list the
+// masters in the same order.
 func (q *quorum) home(k lockKeys) *master {
 	name := k.lock
 	if k.permit != noPermit {
@@ -219,8 +223,9 @@ func (q *quorum) home(k lockKeys) *master {
 	return q.masters[selected]
 }
 
-// proposeFence returns the fencing token to propose to the masters: an estimate of their clocks. If each used its
-// own clock, they would need a second round trip to agree. A single master needs no proposal; it gets 0.
+// proposeFence returns the fencing token to propose to the masters: an estimate of their clocks. If each used its own
+// clock, they would need a second round trip to agree. With a single master, no proposal is needed, and the result is
+// 0.
 func (q *quorum) proposeFence() uint64 {
 	if len(q.masters) == 1 {
 		return 0
@@ -230,8 +235,8 @@ func (q *quorum) proposeFence() uint64 {
 
 // raise makes the next fencing tokens of a resource higher than the given one.
 func (q *quorum) raise(ctx context.Context, k lockKeys, fence uint64) error {
-	// The TTL of a counter that is ahead of the clock is longer by that difference, because a new counter would
-	// start lower.
+	// An expired counter restarts at the current time. So if the token is ahead of the clock, extend the counter's TTL
+	// by the difference, or later tokens could be lower.
 	ahead := max(time.Until(time.UnixMicro(int64(fence))), 0)
 	ttl := historyTTL + ahead
 	r := q.ask(ctx, func(ctx context.Context, i int) error {

@@ -35,7 +35,7 @@ func (l *quorumLock) obtain(ctx context.Context, ttl time.Duration) (fence uint6
 	return 0, r.err()
 }
 
-// limitExhausted reports whether other holders exhaust a lowered limit.
+// limitExhausted reports whether the limit was lowered, and others already hold at least as many permits as it now allows.
 func (l *quorumLock) limitExhausted() bool {
 	return l.search.highest > l.search.permits && len(l.takenPermits()) >= l.search.permits
 }
@@ -52,7 +52,8 @@ func (l *quorumLock) takenPermits() (taken []int) {
 	return slices.Compact(taken)
 }
 
-// undoWait is how long undo waits for masters, so that they do not reject the next request of this process.
+// undoWait is how long undo waits for the masters to confirm the release. Without the wait, they might still have the
+// lock, and reject the next request of this process.
 const undoWait = 100 * time.Millisecond
 
 func (l *quorumLock) undo() {
@@ -62,7 +63,7 @@ func (l *quorumLock) undo() {
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 		defer cancel()
 		l.ask(ctx, func(ctx context.Context, i int) error {
-			return l.onMaster[i].releaseNowOrLater(ctx, withoutWakeUp) // a woken waiter would be rejected too
+			return l.onMaster[i].releaseNowOrLater(ctx, withoutWakeUp) // wake nobody, because a waiter's request would be rejected too
 		})
 	})
 	select {
@@ -96,8 +97,8 @@ func (l *quorumLock) renew(ctx context.Context, ttl time.Duration) error {
 // responded to the renewal, because only that reply shows whether the master has lost the lock.
 func (l *quorumLock) restore(ctx context.Context, ttl time.Duration, answered []sync.WaitGroup) {
 	restored := l.holder
-	// List reads the fencing token here. The changed text also keeps follows from mistaking this grant for the
-	// first one.
+	// Store the fencing token with the holder, where List reads it. That also changes the stored value, so the follows
+	// method cannot mistake this grant for the original one.
 	restored.Fence = l.fence
 	req := grantRequest{text: restored.text(), ttl: ttl, fence: l.fence + 1}
 	l.each(ctx, func(ctx context.Context, i int) {
@@ -117,7 +118,7 @@ func (l *quorumLock) release(ctx context.Context) error {
 		return l.onMaster[i].releaseNowOrLater(ctx, withoutWakeUp)
 	})
 	if r.answered() >= l.majority() && r.refused < l.majority() {
-		return nil // a majority is free, and nothing shows that the lease was lost
+		return nil // the lock is now free on a majority, and nothing shows that the lease was lost
 	}
 	return r.err()
 }
@@ -133,8 +134,8 @@ func (l *quorumLock) releaseAtHome(ctx context.Context, home *masterLock) error 
 	return err
 }
 
-// follows reports whether nobody else got the lock between earlier and l, by comparing the masters' votes for both.
-// A grant to another holder in between would have changed a majority.
+// follows reports whether nobody else got the lock between earlier and l, by comparing the masters' votes for both. A
+// grant to another holder in between would have changed vote.previous on a majority of the masters.
 func (l *quorumLock) follows(earlier heldLock) bool {
 	before, ok := earlier.(*quorumLock)
 	if !ok || len(before.masters) != len(l.masters) {
@@ -163,8 +164,8 @@ const maxFence = 1 << 53
 
 var errFenceRange = errors.New("the fencing token counter is out of range; correct the server's clock and delete the fence key of this resource")
 
-// agreeOnFence returns the fencing token of a grant: the highest that a master counted. A majority has to store it
-// first, so that the next grant gets a higher one.
+// agreeOnFence returns the fencing token of a grant: the highest counter value that a master returned. A majority has
+// to store it first, so that the next grant gets a higher one.
 func (l *quorumLock) agreeOnFence(ctx context.Context) (uint64, error) {
 	fence, storedBy := l.highestFence()
 	if fence >= maxFence {
@@ -178,7 +179,7 @@ func (l *quorumLock) agreeOnFence(ctx context.Context) (uint64, error) {
 	return fence, nil
 }
 
-// highestFence returns the highest fencing token among the votes, and how many masters have counted it.
+// highestFence returns the highest fencing token among the votes, and how many masters returned that token.
 func (l *quorumLock) highestFence() (fence uint64, masters int) {
 	for i := range l.onMaster {
 		vote := l.onMaster[i].vote.Load()

@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// spareFor is how long renewals avoid a client whose connection has failed. It outlasts the pause before a retry.
+	// spareFor is how long renewals use the spare client after a connection of the main client has failed. It is longer
+	// than the delay before a retry, so that the retry uses the spare client.
 	spareFor = 3 * retryEvery
-	// spareIdle is how long the spare client trusts a connection after its last use.
+	// spareIdle is how long a connection of the spare client may be idle and still be reused.
 	spareIdle = 250 * time.Millisecond
 	// sparePool is the largest pool size of the spare client, which otherwise gets a quarter of the main client's pool
 	// size. It is small, so that a slow Redis gets few more connections.
@@ -28,7 +29,7 @@ const (
 type renewer struct {
 	client   redis.UniversalClient
 	spare    redis.UniversalClient     // nil if client cannot be copied
-	failedAt atomic.Pointer[time.Time] // when client last failed; nil once the spare has failed too
+	failedAt atomic.Pointer[time.Time] // when the main client last failed; reset to nil when the spare client fails too
 }
 
 func newRenewer(client redis.UniversalClient) *renewer {
@@ -41,8 +42,8 @@ func newRenewer(client redis.UniversalClient) *renewer {
 // renewal sends a request to renew a lease through a client. It fails if the master does not have the lease.
 type renewal func(ctx context.Context, client redis.UniversalClient) error
 
-// send sends a renewal. It gives up at the deadline of the caller's try, so that a dead connection does not hold up the
-// next one.
+// send sends a renewal, through the spare client if the main client has failed recently. It gives up at deadline, so
+// that a dead connection does not delay the caller's next attempt.
 func (r *renewer) send(ctx context.Context, deadline time.Time, request renewal) error {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
@@ -71,7 +72,7 @@ func isOfConnection(err error) bool {
 	return errors.Is(err, ErrUnavailable) && rediserr.ReasonOf(err).AboutConnection()
 }
 
-// deadlineOf returns when the caller of a request to the masters gives up.
+// deadlineOf returns the deadline of ctx, or opTimeout from now if ctx has none.
 func deadlineOf(ctx context.Context) time.Time {
 	if deadline, isBounded := ctx.Deadline(); isBounded {
 		return deadline

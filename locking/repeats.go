@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// repeatAfter is the time between the release of a hold and its repetition. If a replica lags by less, then it has
-	// the release by that time, or it has already taken over and gets the repetition.
+	// repeatAfter is how long after the release of a hold the release is sent again. By then, a replica with a shorter
+	// lag has either replicated the first release, or has been promoted and receives the second one.
 	repeatAfter = 20 * time.Second
 	// maxRepeats limits the releases that wait for their repetition on one master, and so their memory. It is enough for
 	// 500 holds a second. Further releases are sent only once.
@@ -20,7 +20,7 @@ const (
 
 // repeats sends each release of a hold to one master a second time. A failover or a crash can lose a release that Redis
 // has confirmed. The hold is then back, and nothing else would free it while its workflow is open. A repetition cannot
-// free a later holder, because it deletes only what its own claim has got.
+// free a later holder, because it deletes only the lock that was granted to its own claim.
 //
 // One goroutine sends the repetitions one by one, and retries each of them however long the master is unavailable.
 // Manager.Close drops the remaining ones. It does not wait for the goroutine, so a Redis that hangs cannot delay a stop.
@@ -30,7 +30,7 @@ type repeats struct {
 	release func(ctx context.Context, keys []string) error
 
 	mu      sync.Mutex
-	pending []repeat // the goroutine runs while there are any, and sends the first
+	pending []repeat // the queue of releases to repeat; sendAll runs as long as it is not empty
 }
 
 // repeat is one release that has to be sent again.

@@ -11,9 +11,9 @@ import (
 type replies struct {
 	masters     int
 	confirmed   int
-	refused     int        // masters that gave no vote, or do not have the lock
+	refused     int        // how many masters refused to grant the lock, or no longer have it
 	quarantined int        // how many of the refusing masters are in quarantine
-	refusals    []*refusal // why masters gave no vote
+	refusals    []*refusal // the reasons of the masters that refused to grant the lock
 	failed      int
 	worst       error // the most important error of the failed masters
 }
@@ -22,8 +22,8 @@ func (r *replies) majority() int { return majorityOf(r.masters) }
 
 func (r *replies) answered() int { return r.confirmed + r.refused }
 
-// decided reports whether more replies would change nothing. A master in quarantine decides nothing, because
-// another one may leave its quarantine sooner.
+// decided reports whether further replies cannot change the outcome. Refusals from masters in quarantine do not count,
+// because a master that has yet to reply may leave its quarantine sooner.
 func (r *replies) decided() bool {
 	return r.confirmed >= r.majority() || r.refused-r.quarantined >= r.majority()
 }
@@ -73,7 +73,8 @@ func (r *replies) err() error {
 func (r *replies) refusal() *refusal {
 	someGranted := r.confirmed > 0
 	if grantsIn := r.untilMajorityMayVote(); grantsIn > 0 {
-		return &refusal{split: someGranted, grantsIn: grantsIn} // names no holder, since that may be just another waiter
+		// Report no holder: during a quarantine, the stored lock may be just another waiter's failed request.
+		return &refusal{split: someGranted, grantsIn: grantsIn}
 	}
 	combined := &refusal{split: someGranted || !r.hasMajorityHolder(), free: r.freePermits()}
 	for _, one := range r.refusals {
@@ -86,7 +87,7 @@ func (r *replies) refusal() *refusal {
 // hasMajorityHolder reports whether a majority of the masters has named the same holder. If not, the lock may be
 // free in a moment: one master may still have a released lock, and another one a request that is being undone.
 func (r *replies) hasMajorityHolder() bool {
-	masters := make(map[string]int) // by token
+	masters := make(map[string]int) // how many masters named each holder's token
 	for _, one := range r.refusals {
 		masters[one.token]++
 		if masters[one.token] >= r.majority() {

@@ -80,8 +80,8 @@ func WithWait(wait time.Duration) Option {
 
 // Waiting describes an Acquire that waits.
 type Waiting struct {
-	Elapsed   time.Duration // since Acquire was called
-	Remaining time.Duration // until Acquire gives up
+	Elapsed   time.Duration // the time since Acquire was called
+	Remaining time.Duration // the time until Acquire gives up
 
 	Resource string // the name of the lock or the limit
 	Places   int    // the limit's number of permits (see WithPlaces); 0 for a lock
@@ -115,7 +115,7 @@ type request struct {
 	ttl      time.Duration
 	wait     time.Duration
 	onWait   func(Waiting)
-	deadline time.Time // zero: none
+	deadline time.Time // see WithDeadline; zero if there is no deadline
 	err      error     // set by an option that got an invalid argument
 }
 
@@ -126,7 +126,7 @@ const noPermit = 0
 type target struct {
 	resource   string
 	permits    int  // the size of the limit; 0 for a lock
-	onlyPermit int  // see Again; noPermit if any permit will do, and for a lock
+	onlyPermit int  // the specific permit that Again asks for; noPermit for a lock, or if any permit will do
 	highest    int  // see WithHighestPlace; 0 without it
 	taskQueue  bool // see ForTaskQueue
 }

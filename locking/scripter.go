@@ -31,7 +31,7 @@ func (s *scripter) Eval(ctx context.Context, script string, keys []string, args 
 }
 
 func scriptCommand(ctx context.Context, name, script string, keys []string, args []any) *redis.Cmd {
-	const firstKey = 3 // after the name, the script and the number of keys
+	const firstKey = 3 // the index of the first key, after the command name, the script and the number of keys
 	words := make([]any, 0, firstKey+len(keys)+len(args))
 	words = append(words, name, script, len(keys))
 	for _, key := range keys {

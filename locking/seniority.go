@@ -12,7 +12,8 @@ import (
 // among waits of over maxBlock the order is random, and each waiting process needs a connection for each name.
 //
 // So if more than maxUnordered processes wait for a name, only those that have waited longest block. The others sleep.
-// All of them still send a request every maxBlock and take what is free, so a dead or frozen waiter stalls nobody.
+// All of them still send a request every maxBlock and take the lock or a permit if one is free, so a dead or frozen
+// waiter stalls nobody.
 //
 // The waiter list, a key on the name's home master, has the six oldest waiters and a count of all (waiters.lua). A
 // process removes its entry after a grant, and otherwise the entry expires after 1.5 s. These processes block:
@@ -24,11 +25,12 @@ import (
 //   - After such a change, also those that started to wait at most 1 s after the second. At 100 grants a second, those
 //     are about 100 processes: enough until the sleepers check in again.
 //
-// Each level of urgency has its own list, in the same key. A process that is more urgent than the default checks in from
-// the start of its wait. A woken process reads the key in the same round trip. If lists above its own have entries, it
-// offers the wake-up to the highest, whose processes also block on a queue of their own. If none of them blocks at that
-// moment, it keeps the wake-up: waiting for them would leave the lock idle, and the entry may be stale. The lists of
-// different groups (package urgency) ignore each other.
+// Each level of urgency has its own list, in the same key. A process that is more urgent than the default checks in
+// from the start of its wait. A woken process reads the key in the same round trip as its wake-up. If more urgent lists
+// have entries, the process offers the wake-up to the most urgent list, through a separate queue on which that list's
+// processes also block. If none of them is blocking at that moment, the process keeps the wake-up: waiting for them
+// would leave the lock idle, and their entries may be stale. The lists of different groups (package urgency) ignore
+// each other.
 //
 // The lists are advisory: after any error, a process blocks, and keeps its wake-up.
 
@@ -36,39 +38,41 @@ const (
 	// maxUnordered is the number of waiting processes up to which all of them block. If so few processes slept instead, a
 	// free lock would go unnoticed for too long.
 	maxUnordered = 10
-	// longWait is the wait after which a process checks in at the waiter list. Shorter waits cost no command.
+	// longWait is how long a process waits before it registers (checks in) with the waiter list. Shorter waits thus
+	// need no extra Redis command.
 	longWait = time.Second
 	// crowdTTL is how long a process remembers that many other processes have waited for long. During that time, it
 	// checks in at the waiter list from the start of each wait. Otherwise it would overtake the sleeping processes during
 	// the first longWait.
 	crowdTTL = 3 * time.Second
-	// legacyTTL is how long a process ignores the list after a grant to a version before 0.9.0. Those versions always
-	// block, and would get most wake-ups.
+	// legacyTTL is how long a process ignores the waiter list after the lock was granted to a process that runs a
+	// version before 0.9.0. Those versions always block, so they would get most wake-ups if newer processes slept.
 	legacyTTL = time.Minute
-	// seniorityTTL is how long a process keeps its seniority while none of its calls waits. It covers the requeue of an
-	// activity at the front of its line.
+	// seniorityTTL is how long a process remembers its waiting time while none of its Acquire calls is waiting. It is
+	// long enough that the process keeps its position while its first waiting activity is requeued.
 	seniorityTTL = 20 * time.Second
-	// A process keeps its wake-ups once it has passed on maxPasses of them, and has waited for maxYield. Urgent waiters
-	// could otherwise starve it. A count alone would suspend priorities for short activities, and a time alone would
-	// suspend them for long ones.
+	// A process stops passing wake-ups on to more urgent processes once it has passed on maxPasses of them and has also
+	// waited for maxYield. Urgent waiters could otherwise starve it. Both conditions are needed: short activities reach
+	// the count too soon, and long activities reach the time too soon, so either one alone would defeat priorities.
 	maxPasses = 10
 	maxYield  = 30 * time.Second
 )
 
-// seniority is how long this process has waited for a target, and what it knows of the other waiting processes. It
-// outlasts calls of Acquire that time out or are canceled. Only the first acquisition of a queue uses it.
+// seniority records how long this process has waited for a lock or limit, and what it knows about the other waiting
+// processes. It outlasts Acquire calls that time out or are canceled. Only the Acquire call at the head of the local
+// queue uses it, so it needs no mutex.
 type seniority struct {
 	entry       listEntry
-	since       time.Time    // the start of the first wait at its urgency after the last grant; zero before that wait
-	yieldsSince time.Time    // see maxYield; a change of urgency does not reset it
+	since       time.Time    // when the process started to wait; reset to zero by a grant or a change of urgency
+	yieldsSince time.Time    // the time from which maxYield is measured; a change of urgency does not reset it
 	blocksUntil time.Time    // until when the process blocks without another check-in
-	crowdedAt   time.Time    // see crowdTTL
-	legacyAt    time.Time    // see legacyTTL
-	passes      atomic.Int32 // see maxPasses; a canceled wait may still add to it
+	crowdedAt   time.Time    // when the waiter list last showed many processes and long waits; see crowdTTL
+	legacyAt    time.Time    // when a version before 0.9.0 last got the lock; see legacyTTL
+	passes      atomic.Int32 // counts the wake-ups passed on (see maxPasses); atomic, because a canceled wait may still add to it
 }
 
-// mustSleep reports whether the process has to leave the wake-ups to others until its next request. It checks in at
-// the waiter list if that is due.
+// mustSleep reports whether the process must sleep until its next request instead of blocking in Redis, so that
+// releases wake processes that have waited longer. It checks in at the waiter list if that is due.
 func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
 	if w.rank.Level != s.entry.urgency || w.rank.Group != s.entry.group {
 		s.leaveList(m, w)
@@ -93,7 +97,8 @@ func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
 	if w.rank.OnLongestWait != nil {
 		w.rank.OnLongestWait(reply.longestWait)
 	}
-	// Processes with short waits are not counted until they check in, so half of maxUnordered may be a crowd already.
+	// The count omits processes that have not waited long enough to check in. So even at half of maxUnordered, the true
+	// number may exceed maxUnordered.
 	if reply.processes > maxUnordered/2 && reply.longestWait >= longWait {
 		s.crowdedAt = time.Now()
 	}
@@ -130,8 +135,8 @@ func (s *seniority) reset(m masters, w waiter) {
 	s.yieldsSince = time.Time{}
 }
 
-// suspend removes an urgent process from the waiter list when its wait has ended without a grant, so that nobody makes
-// way for it. The process keeps its seniority for its next wait.
+// suspend removes an urgent process from the waiter list when its wait has ended without a grant, so that other
+// processes stop passing wake-ups to it. The process keeps its seniority for its next wait.
 func (s *seniority) suspend(m masters, w waiter) {
 	if since := s.since; s.entry.urgency > urgency.Default {
 		s.leaveList(m, w)
@@ -139,12 +144,13 @@ func (s *seniority) suspend(m masters, w waiter) {
 	}
 }
 
-// leaveList makes the process the youngest waiter. It removes its entry, to which others would yield until it expires.
+// leaveList resets the waiting time of the process, and removes its entry from the waiter list. Other processes would
+// otherwise keep yielding to that entry until it expires.
 func (s *seniority) leaveList(m masters, w waiter) {
 	if s.entry.sinceMillis != 0 {
 		m.checkOut(w, s.entry)
 	}
-	s.entry.id = "" // a late check-out must not remove the next entry
+	s.entry.id = "" // the next entry gets a new id, so that a delayed checkOut cannot remove it
 	s.entry.sinceMillis = 0
 	s.since = time.Time{}
 	s.blocksUntil = time.Time{}

@@ -8,7 +8,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// sweepNotesTTL is how long Redis keeps the notes about holders for which nobody waits any more.
+// sweepNotesTTL is how long Redis keeps a sweep's notes about the holders of a lock or limit after their last update.
+// The notes thus expire once nobody waits for those holders.
 const sweepNotesTTL = 10 * time.Minute
 
 // sweepState implements hold.SweepState on the home master of a name. The state is advisory, so it needs no majority.

@@ -35,8 +35,8 @@ func WithTTL(ttl time.Duration) Option {
 	return func(r *request) { r.ttl = ttl.Truncate(time.Millisecond) }
 }
 
-// validFor returns how long a lease is valid after a request for the given TTL. It ends a little before its lock,
-// so that the holder knows before Redis grants the lock to someone else.
+// validFor returns how long a lease is valid after a request for the given TTL. The lease ends a little before its key
+// expires in Redis, so that the holder knows before Redis grants the lock to someone else.
 func validFor(ttl time.Duration) time.Duration { return ttl - drift(ttl) }
 
 // drift is the part of a TTL that a holder does not use: Redis' clock may run faster than this

@@ -32,7 +32,8 @@ const (
 	waitingConnLifetime = time.Minute
 	// wakeTTL is how long Redis stores a wake-up for a waiter that is about to block.
 	wakeTTL = 2 * time.Second
-	// keyDenialTTL is how long waiters do without the queues of their lists after an ACL has denied a key.
+	// keyDenialTTL is how long waiters block only on the resource's main wake-up queue after an ACL has denied a key of
+	// BZPOPMIN. During that time, they do not use the additional queue for their priority.
 	keyDenialTTL = time.Minute
 )
 

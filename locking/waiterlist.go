@@ -23,7 +23,8 @@ var waitersScript = redis.NewScript(waitersSource)
 // checkInWait is how long a waiter waits for the reply to a check-in before it blocks anyway.
 const checkInWait = 200 * time.Millisecond
 
-// listEntry is what a process carries from one check-in to the next. Its times are on Redis' clock.
+// listEntry is a process's entry in the waiter list. The process keeps it between check-ins, and sends it with each
+// one. Its times are on Redis' clock.
 type listEntry struct {
 	id      string
 	urgency urgency.Level
@@ -37,7 +38,7 @@ type listEntry struct {
 // checkInReply is the reply of waiters.lua. The zero value lets the process block.
 type checkInReply struct {
 	entry       listEntry
-	isNear      bool // few processes have waited longer
+	isNear      bool // the process is near the front of the list, so it may block
 	processes   int  // how many processes have checked in lately
 	longestWait time.Duration
 }
@@ -45,9 +46,10 @@ type checkInReply struct {
 // errNotListed means that the waiter list does not have the process.
 var errNotListed = errors.New("not in the waiter list")
 
-// The number of a list is the number of permits that its waiters pass. Unless they have the default urgency, it is
-// preceded by urgencyOffset plus their level: 520000000004 is the list of level 2 for a limit of 4. Version 0.9.0 takes
-// such a list for the list of another limit, and leaves it alone. A group other than 0 precedes all that.
+// Each waiter list is identified by a decimal number. At the default urgency, that number is the size of the limit, or
+// 0 for a lock. At other urgencies, the size is prefixed with urgencyOffset plus the level: 520000000004 is the list of
+// level 2 for a limit of 4. Version 0.9.0 treats such a list as belonging to a limit of another size, and leaves it
+// alone. A group other than 0 is a further prefix, before the level.
 const (
 	urgencyOffset = 50
 	urgencyFactor = 10_000_000_000 // above any number of permits
@@ -68,7 +70,8 @@ func parseListNumber(number int64) (permits int, level urgency.Level, group int6
 	return int(number % urgencyFactor), level, number / groupFactor
 }
 
-// moreUrgentList returns the number of the most urgent list of a name that has a process, if that outranks w.
+// moreUrgentList returns the number of the most urgent nonempty waiter list in stored. It considers only lists that are
+// more urgent than w, and have the same limit size and group.
 func moreUrgentList(stored string, w waiter) (list int64, found bool) {
 	highest := w.rank.Level
 	for line := range strings.Lines(stored) {
@@ -108,7 +111,7 @@ func crowdedCalls(stored string) (calls int) {
 	for line := range strings.Lines(stored) {
 		var number, second, changed int64
 		var current, previous struct{ processes, calls int }
-		_, _ = fmt.Sscan(line, &number, &second, &changed, // an unreadable line makes nobody sleep
+		_, _ = fmt.Sscan(line, &number, &second, &changed, // an unreadable line counts as having no waiters
 			&current.processes, &current.calls, &previous.processes, &previous.calls)
 		calls += max(previous.calls, current.calls)
 		hasSleepers = hasSleepers || max(previous.processes, current.processes) > maxUnordered

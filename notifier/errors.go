@@ -19,5 +19,5 @@ var (
 	ErrClosed = rediserr.ErrClosed
 )
 
-// family is the key family in errors and logs.
+// family is the label that identifies this package's Redis keys in errors and logs.
 const family = "events"

@@ -13,8 +13,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/bus"
 )
 
-// follower is the loop with which a reader keeps up with the log of a workflow id, and All with the index. Other
-// goroutines post mail without blocking, and the one that calls run acts on it. It is safe for concurrent use.
+// follower is the event loop that keeps a reader up to date with a workflow's log, or an All with the index of workflow
+// ids. Other goroutines record notifications in its mail field without blocking, and the goroutine that calls run
+// processes them. It is safe for concurrent use.
 type follower struct {
 	hub  *Hub
 	ctx  context.Context
@@ -24,7 +25,7 @@ type follower struct {
 
 	mu      sync.Mutex
 	mail    mail
-	failure error         // why it does not keep up; nil if it does
+	failure error         // the error of the last update; nil if it succeeded
 	changed chan struct{} // closed and replaced at each change of failure
 }
 
@@ -32,20 +33,20 @@ type follower struct {
 // the channel's subscription.
 type mail struct {
 	messages []*redis.Message
-	mustRead bool    // messages may be missing, or a subscription needs the log
+	mustRead bool    // the update must read from Redis, because messages may be missing or a subscription needs the log
 	cutOff   bool    // messages may have been lost: the connection broke, too many came, or a read failed
 	answer   *answer // the status source's last answer; may be nil
 	check    *answer // the last answer to checkNewestRun; may be nil
 
 	subscribed bool  // Redis has confirmed the subscription
-	lost       error // why it is not subscribed any more
+	lost       error // the error that ended the pub/sub subscription, or nil
 }
 
 func newFollower(ctx context.Context, h *Hub) *follower {
 	return &follower{hub: h, ctx: ctx, wake: make(chan struct{}, 1), changed: make(chan struct{})}
 }
 
-// post changes the mail and wakes run.
+// post applies change to the pending mail under the mutex, and wakes the run loop.
 func (f *follower) post(change func(*mail)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -61,7 +62,8 @@ func (f *follower) listener() bus.Listener {
 	return bus.Listener{State: f.postState, Message: f.postMessage}
 }
 
-// postState tells the follower that Redis has confirmed its subscription, or why that is lost.
+// postState reports the state of the pub/sub subscription to the follower. lost is nil if Redis has confirmed the
+// subscription, and otherwise is the error that ended it.
 func (f *follower) postState(lost error) {
 	f.post(func(m *mail) {
 		m.mustRead = true
@@ -88,15 +90,15 @@ func (f *follower) takeMail() mail {
 	defer f.mu.Unlock()
 	taken := f.mail
 	if f.failure != nil {
-		taken.mustRead = true // the update that failed has lost its messages
+		taken.mustRead = true // the failed update consumed its messages, so their events must be read from Redis
 		taken.cutOff = true
 	}
 	f.mail = mail{subscribed: taken.subscribed, lost: taken.lost}
 	return taken
 }
 
-// run calls update when there is mail, and again after a failure. Redis may lose a message, so run also requests a
-// read after each quiet period of about the length every.
+// run calls update when there is mail, and again after a failure. Redis may lose a message, so run also requests a read
+// whenever it has heard nothing from Redis for a while. The argument every is the average length of that period.
 func (f *follower) run(every time.Duration, update func(mail) error) {
 	defer f.setFailure(nil)
 	var retry backoff.Backoff
@@ -130,7 +132,8 @@ func (f *follower) run(every time.Duration, update func(mail) error) {
 	}
 }
 
-// setFailure records why the follower does not keep up or, with nil, that it does.
+// setFailure records the result of an update, which is nil for a success. It notifies the hub when the follower starts
+// or stops failing.
 func (f *follower) setFailure(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -147,7 +150,8 @@ func (f *follower) setFailure(err error) {
 	f.changed = make(chan struct{})
 }
 
-// state returns why the follower does not keep up, or nil, and a channel that is closed when that changes.
+// state returns a channel that is closed when the follower's error changes, and the current error, which is nil if the
+// last update succeeded.
 func (f *follower) state() (changed <-chan struct{}, failure error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

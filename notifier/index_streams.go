@@ -15,7 +15,7 @@ import (
 // newest part of the set of ended workflows, so streams would displace real workflows there. A stream's score ends in
 // .5, by which lists of workflows recognize and skip it.
 
-// streamsBehind is by how much the score of a stream lies in the past, so that new workflows rank above it.
+// streamsBehind is how far a stream's score in the index is backdated, so that new workflows rank above streams.
 const streamsBehind = 15 * time.Minute
 
 // listStreams adds streams to the index. It skips the ids that are listed as workflows, because the caller can

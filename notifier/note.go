@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Note is a sentence for people about the state of a task. Its end may depend on the clock, so that a screen can
-// keep it current without another event.
+// Note is a human-readable sentence about the state of a task. It may end with an elapsed or remaining time, which is
+// stored as a timestamp so that a UI can keep it current without another event.
 type Note struct {
 	Text string `json:"text"`
 	// Since, if set, continues Text with the time that has passed: "for 12s".

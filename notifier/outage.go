@@ -14,7 +14,7 @@ import (
 type Outage struct {
 	// Away is true from the first failure until Redis responds again.
 	Away bool
-	// Since is when this process noticed it. It is zero if that is unknown.
+	// Since is when this process noticed the outage, or zero if that is unknown.
 	Since time.Time
 	// Because is the cause in a few words, such as "it refuses connections". It contains no address, key or secret.
 	Because string

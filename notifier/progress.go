@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// Progress is the Data of a progress event, for people.
+// Progress is the Data of a progress event in human-readable form.
 type Progress struct {
-	// Text is "1 of 5 files" for {"done":1,"of":5,"text":"files"}, also with "total" and "message". Other data stays JSON.
+	// Text describes the progress. For example, {"done":1,"of":5,"text":"files"} becomes "1 of 5 files". The data may
+	// use "total" in place of "of", and "message" in place of "text". Data that is not recognized is shown as JSON.
 	Text string `json:"text"`
 	// Done and Total are 0 if unknown.
 	Done  float64 `json:"done,omitempty"`

@@ -22,10 +22,11 @@ type PacedPublisher struct {
 	prunedAt  time.Time
 }
 
-// interval is the time after a progress event of a task. It has a timer only while another event waits for its end.
+// interval is the period after a task's progress event during which further progress events are held back. A timer runs
+// for it only if an event is pending.
 type interval struct {
 	end     time.Time
-	pending *Event // nil: none
+	pending *Event // the event to publish when the interval ends, or nil
 }
 
 func (i interval) isOver(now time.Time) bool { return i.pending == nil && !now.Before(i.end) }
@@ -80,7 +81,8 @@ func (p *PacedPublisher) beginInterval(key string, now time.Time) {
 	}
 }
 
-// endInterval passes on the event that has waited for the interval with this end, if it still waits.
+// endInterval publishes a task's pending event, and starts the next interval. It does nothing if no event is pending,
+// or if the interval with the given end has been replaced.
 func (p *PacedPublisher) endInterval(key string, end time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

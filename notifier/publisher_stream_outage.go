@@ -6,33 +6,34 @@ import (
 )
 
 // Stream events bypass the queue, and Compozy's engine waits for each of them. If each waited for Timeout during an
-// outage, the engine's task would time out. So they fail immediately while the line of their master has an outage.
+// outage, the engine's task would time out. So they fail immediately while their master is known to be unavailable.
 
 const (
-	// minOutage is how long after a failure stream events are still sent. After a sporadic error, the line's sender succeeds
-	// within that time, so no further event is lost.
+	// minOutage is how long an outage must last before stream events are rejected without being sent. After a sporadic
+	// error, the master's sender goroutine succeeds within that time, so no further event is lost.
 	minOutage = 250 * time.Millisecond
 	// probeEvery is the time between two probes while stream events are rejected. The line's sender finds the end of an
 	// outage too, but up to Timeout later if its request was lost.
 	probeEvery = 500 * time.Millisecond
 )
 
-// streamOutage is the failure because of which stream events for a master are rejected immediately. With the zero value
-// they are sent.
+// streamOutage records a master's outage, during which its stream events are rejected immediately. The zero value means
+// that there is no outage.
 type streamOutage struct {
 	err   error
 	since time.Time
 }
 
-// note records the first failure. It ignores a denial, which is quick and may concern only one channel.
+// note records err as the start of an outage, unless one is already recorded. It ignores ACL denials, because they do
+// not keep the caller waiting and may concern only one channel.
 func (o *streamOutage) note(err error) {
 	if o.err == nil && errors.Is(err, ErrUnavailable) {
 		*o = streamOutage{err: err, since: time.Now()}
 	}
 }
 
-// streamFailed reports a failed stream event to the line of its master. If there is no line, it starts one with a
-// probe, which the sender retries like any other batch.
+// streamFailed records the failure of a stream event in the line of its master. If the master has no line, streamFailed
+// creates one with an empty batch, which the sender retries until the master responds.
 func (q *queue) streamFailed(workflowID string, err error, probe streamProbe) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -48,7 +49,7 @@ func (q *queue) streamFailed(workflowID string, err error, probe streamProbe) {
 	}
 }
 
-// checkStream returns the outage of a stream's master, or nil.
+// checkStream returns an error if the stream's master has been unavailable for at least minOutage.
 func (q *queue) checkStream(workflowID string, probe streamProbe) error {
 	to := route{master: q.masterOf(workflowID)}
 	q.mu.Lock()
@@ -65,8 +66,8 @@ func (q *queue) checkStream(workflowID string, probe streamProbe) error {
 // caller can loop.
 type streamProbe func(workflowID string) bool
 
-// startProbes probes in the background until the line's outage is over, so that a stream that is quiet meanwhile loses no
-// event afterwards. The caller holds mu.
+// startProbes probes the master in the background until its outage is over. The recovery is thus noticed even while no
+// stream publishes, and the next stream event is not rejected needlessly. The caller holds mu.
 func (q *queue) startProbes(l *line, workflowID string, probe streamProbe) {
 	if l.isProbing || l.streams.err == nil {
 		return

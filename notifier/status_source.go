@@ -44,9 +44,10 @@ const OriginSource = "temporal"
 // an earlier run is not mistaken for the end of the new one.
 //
 // The events from source have [OriginSource] as Origin and no ID. They are delivered only if they are newer than the
-// log, if they add what no worker publishes, or if a workflow ended in another way than the log reports. During an
-// outage they are also delivered if a task has changed between active statuses, such as RUNNING and PAUSED. A task that
-// waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe uses source.
+// log, if they add information that no worker publishes, or if a workflow ended in another way than the log reports.
+// During an outage they are also delivered if a task has changed between active statuses, such as RUNNING and PAUSED. A
+// task that waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe
+// uses source.
 //
 // Subscriptions of a [Hub] to the same workflow id share the source that was given last. [Hub.Close]
 // waits for source, which must return when its context ends.
@@ -97,7 +98,7 @@ const (
 	watchWorkersEvery = 5 * time.Second
 	// outageSourceEvery is the time between two queries for a workflow while Redis is unavailable.
 	outageSourceEvery = 2 * time.Second
-	// reportedWithin is the time within which a worker that has got an attempt has published a status of it.
+	// reportedWithin is how soon a worker is expected to publish a status after Temporal has started an attempt.
 	reportedWithin = 10 * time.Second
 	// sourceTimeout limits one call of a source.
 	sourceTimeout = 5 * time.Second
@@ -186,16 +187,18 @@ func reconcile(ev, published Event, inOutage bool) Event {
 	outageIsOver := ev.Status == StatusPaused && ev.Reason == reason.Redis && !inOutage
 	mayBeRequeued := ev.Status == StatusPending || ev.Status == StatusRunning || ev.waitsForTurn() || outageIsOver
 	switch {
-	case ev.reportsUnknown() && published.Reason == reason.ResultPending: // the result does not come from the worker
+	case ev.reportsUnknown() && published.Reason == reason.ResultPending:
+		// The result will not come from the worker, so the worker's state does not matter.
 		ev.Reason = ""
 	case ev.reportsUnknown():
-	case published.waitsForTurn() && mayBeRequeued: // the worker publishes RUNNING when the wait is over
+	case published.waitsForTurn() && mayBeRequeued: // keep WAITING across requeues; the worker publishes RUNNING when the wait is over
 		ev.Status, ev.Reason, ev.Wait, ev.Time = published.Status, published.Reason, published.Wait, published.Time
 	case isUnreported && !inOutage && time.Since(ev.Time) < reportedWithin:
 		ev.Attempt, ev.Status, ev.Reason = published.Attempt, published.Status, published.Reason
-	case isUnreported && !inOutage: // Temporal may have handed it to a poll whose reply was lost
+	case isUnreported && !inOutage: // Temporal may have sent the attempt in a poll response that was lost
 		ev.Reason = reason.Unknown + "Temporal has started an attempt that no worker has reported"
-	case published.Status.Failure() && scoreOf(&ev) == scoreOf(&published) && !ev.Final: // the history's text may be encrypted
+	case published.Status.Failure() && scoreOf(&ev) == scoreOf(&published) && !ev.Final:
+		// Prefer the failure that the worker published, because the text in Temporal's history may be encrypted.
 		ev.Status, ev.Reason, ev.Time = published.Status, published.Reason, published.Time
 	}
 	return ev
@@ -208,7 +211,7 @@ func isNewer(ev, known *Event, inOutage bool) bool {
 	switch {
 	case ev.EndsWorkflow() && known.EndsWorkflow():
 		return ev.Status != known.Status // Temporal knows how the workflow ended
-	case ev.waitsForTurn() && known.waitsForTurn(): // a requeue
+	case ev.waitsForTurn() && known.waitsForTurn(): // the task was at most requeued, and is still waiting
 		return false
 	case score != knownScore:
 		return score > knownScore
@@ -219,7 +222,8 @@ func isNewer(ev, known *Event, inOutage bool) bool {
 	case ev.reportsUnknown(), ev.reportsFailingCode(): // no worker publishes these
 		return true
 	}
-	// The attempt has changed between RUNNING, WAITING and PAUSED, which the log knows better while it can be read.
-	// The source also returns RUNNING for a task that waits for a lock.
+	// Both states are RUNNING, WAITING or PAUSED in the same attempt. The log is more accurate about these statuses, so
+	// trust the source only during an outage. Even then, ignore RUNNING, which the source also reports for a task that
+	// waits for a lock.
 	return inOutage && ev.Status != known.Status && ev.Status != StatusRunning
 }

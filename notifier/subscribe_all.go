@@ -14,8 +14,8 @@ const (
 	// listEvery is how often All and Overview read the index. They then find the workflows whose messages were
 	// lost, and drop those that have been missing from the index for that long.
 	listEvery = 30 * time.Second
-	// endedLookback is by how much a listing of ended workflows overlaps the one before. Clocks differ, and
-	// publishers write the index late.
+	// endedLookback is how far each query for ended workflows reaches back before the previous query. The overlap
+	// allows for clock skew, and for publishers that write the index late.
 	endedLookback = time.Minute
 	// maxWorkflows limits the number of workflow ids that a subscription remembers. Above it,
 	// those without an open subscription are forgotten, and their last events may be
@@ -37,25 +37,25 @@ type All struct {
 	ids      *follower // follows the index of workflow ids
 	settings subscribeSettings
 	began    time.Time
-	begun    chan struct{}  // closed after the first listing
+	begun    chan struct{}  // closed after the index has been read once
 	running  sync.WaitGroup // one goroutine for each open subscription to a workflow id, and the patternWatch
-	busy     atomic.Int64   // how many of these read their first events, or wait for the consumer
+	busy     atomic.Int64   // how many goroutines are reading a workflow's first events, or waiting for the consumer
 	maxBusy  int64          // the constant maxBusy, except in tests, which lower it
 
 	// Only the goroutine of run uses these.
-	listed    time.Time            // when the last listing began
+	listed    time.Time            // when the last successful read of the index began
 	workflows map[string]*followed // by workflow id
 	postponed postponedIDs
 }
 
 // followed is a workflow id that has, or had, a subscription of its own.
 type followed struct {
-	// subscription is nil once it has ended, because its reader has the status of every task.
+	// subscription is set to nil when it ends. That frees the memory of its reader, which holds the status of every task.
 	subscription atomic.Pointer[Subscription]
 	since        time.Time // when the subscription began
 	wasPostponed bool
 	ended        chan struct{} // closed when forward has returned
-	at           position      // after the last event that was delivered; forward owns it until ended is closed
+	at           position      // the position after the last delivered event; only All.forward uses it until ended is closed
 }
 
 func (w *followed) isOpen() bool {
@@ -79,7 +79,7 @@ func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.
 	return a
 }
 
-// run follows workflow ids that publish messages, and lists the ids from time to time.
+// run subscribes to each workflow id that appears in a pub/sub message, and periodically reads the index to find others.
 func (a *All) run() {
 	defer close(a.out)
 	defer a.running.Wait()
@@ -93,7 +93,8 @@ func (a *All) run() {
 	a.ids.run(listEvery, a.update)
 }
 
-// update handles messages and timers. It returns why the index cannot be followed.
+// update subscribes to the workflow ids in new messages, and reads the index when that is due. It returns an error if
+// the pub/sub subscription is lost or the index cannot be read.
 func (a *All) update(m mail) error {
 	a.followPostponed()
 
@@ -129,14 +130,14 @@ func (a *All) reportDeleted(m mail) error {
 	return err
 }
 
-// list follows the workflow ids that are active, and those that have ended since the last listing, however long ago
-// that was. It closes the subscriptions to others that have nothing left to deliver, unless they are new: publishers
-// write the index after the log.
+// list reads the index, and subscribes to the workflows that are active or have ended since the previous read, however
+// long ago that was. It closes idle subscriptions to all other workflows. New subscriptions stay open, because
+// publishers write the index after the log, so their workflows may not be listed yet.
 func (a *All) list() error {
 	began := time.Now()
 	from := a.listed.Add(-endedLookback)
 	if from.Before(a.began) {
-		from = a.began.Add(-time.Second) // clocks differ
+		from = a.began.Add(-time.Second) // allow for clock skew
 	}
 	var active *redis.StringSliceCmd // includes the ids of streams
 	ended, err := a.hub.recent(a.ctx, from, maxWorkflows, func(p redis.Pipeliner, newest redis.ZRangeArgs) {
@@ -166,8 +167,9 @@ func (a *All) list() error {
 	return nil
 }
 
-// follow opens a subscription to a workflow id unless one is open, or postpones that. The first listing is not
-// postponed, since its workflows start with a snapshot; maxWorkflows limits it.
+// follow opens a subscription to a workflow id, unless one is open. If the consumer is too far behind, it postpones the
+// id instead. Ids from the first read of the index are never postponed, since they start with a snapshot, and
+// maxWorkflows limits their number.
 func (a *All) follow(id string) {
 	if w := a.workflows[id]; w != nil && w.isOpen() {
 		return
@@ -203,7 +205,8 @@ func (a *All) leaveBusy() {
 	}
 }
 
-// open opens the subscription of w to a workflow id. It starts after the last event of an earlier one.
+// open subscribes to a workflow id, and stores the subscription in w. If the id had a subscription before, the new one
+// resumes after the last event that was delivered.
 func (a *All) open(id string, w *followed) {
 	before := a.workflows[id]
 	if len(a.workflows) >= maxWorkflows {
@@ -219,7 +222,7 @@ func (a *All) open(id string, w *followed) {
 		defer close(w.ended)
 		defer w.subscription.Store(nil)
 		if before != nil {
-			<-before.ended // it may still have events for the consumer
+			<-before.ended // the previous subscription may still have events for the consumer
 			w.at = before.at
 		}
 		err := a.join(id, w)
@@ -233,7 +236,8 @@ func (a *All) open(id string, w *followed) {
 // join starts the subscription to a workflow id, and waits until it has its first events or has ended.
 func (a *All) join(id string, w *followed) error {
 	s := w.subscription.Load()
-	// A postponed id may have outgrown its log meanwhile. Only a start at a position reports that as a gap.
+	// The log may have been trimmed while the id was postponed. Start with atPosition, because only that mode reports
+	// the trimmed events as a gap.
 	if w.at != (position{}) || w.wasPostponed {
 		s.begin = beginning{at: atPosition, from: w.at, hadLog: w.wasPostponed}
 	}
@@ -266,7 +270,8 @@ type postponedIDs struct {
 	has   map[string]bool
 }
 
-// skippedIDs stands in the queue for the workflow ids that did not fit, or whose logs were deleted unseen. No workflow id is empty.
+// skippedIDs is a placeholder in the queue for workflow ids that did not fit, or whose logs were deleted before they
+// were read. It cannot collide with a workflow id, which is never empty.
 const skippedIDs = ""
 
 func (p *postponedIDs) push(id string) {

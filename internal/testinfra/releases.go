@@ -36,7 +36,7 @@ func MayShareFleet(version string) bool {
 	return len(newerMinors) < fleetWindow
 }
 
-// IsAtLeast reports whether a version belongs to the minor release of oldest, or to a later one.
+// IsAtLeast reports whether version is the same as oldest or newer, ignoring patch numbers.
 func IsAtLeast(version, oldest string) bool { return minorOf(version) >= minorOf(oldest) }
 
 // minorOf returns a number that sorts minor releases: 0.9.0 is 9, 0.10.0 is 10, and 1.2.3 is 1002.

@@ -9,7 +9,8 @@ import (
 const (
 	// stopwatchTick is how often a Stopwatch looks at the clock.
 	stopwatchTick = 10 * time.Millisecond
-	// maxCountedGap is the most that a Stopwatch counts between two looks. The rest of a longer gap was a stall.
+	// maxCountedGap is the most time that a Stopwatch counts between two readings of the clock. Any time beyond that is
+	// treated as a stall of the machine.
 	maxCountedGap = 2 * stopwatchTick
 )
 

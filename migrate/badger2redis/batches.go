@@ -46,7 +46,7 @@ func split(ctx context.Context, s *source, batchBytes int, batches chan<- []entr
 	size := 0
 	for item := range s.items(withValues) {
 		e := entryOf(item)
-		tooLarge := size > 0 && size+len(e.value) > batchBytes // a single entry may be larger
+		tooLarge := size > 0 && size+len(e.value) > batchBytes // an entry that exceeds batchBytes by itself still gets a batch
 		if len(batch) == batchEntries || tooLarge {
 			if err := send(ctx, batches, batch); err != nil {
 				return err
@@ -87,7 +87,7 @@ func visitBatch(ctx context.Context, batch []entry, r *report,
 		switch {
 		case e.damaged != nil:
 			r.reject(e.key, e.damaged)
-		case e.hasExpired(): // since it was read
+		case e.hasExpired(): // skip an entry that has expired since it was read
 		case isMetadata:
 			if err := unlessInvalid(e, visitMetadata(ctx, name, e)); err != nil {
 				return err

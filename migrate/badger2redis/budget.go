@@ -12,11 +12,12 @@ import (
 	"github.com/compozy/temporal-redis/internal/memory"
 )
 
-// Shares of the memory that is free on a master before the copy. Free means below memory.HoldFrom, where workers stop
-// publishing. So a copy gets 76 % of an empty Redis, and 4 % of one that old events keep at 90 %.
+// These constants are fractions of the memory that is free on a master before the copy. Only memory below
+// memory.HoldFrom counts as free, because workers stop publishing events at that threshold. So a copy may use 76 % of
+// an empty Redis, and 4 % of a Redis that is 90 % full of old events.
 const (
 	roomShare = 0.8 // a copy that needs more does not start
-	stopShare = 0.9 // a copy stops here, because others have written too, or the estimate was too low
+	stopShare = 0.9 // a running copy stops at this share, which it reaches if others write too or the estimate was too low
 )
 
 var errNoRoom = errors.New("the copy does not fit into the memory of Redis")
@@ -24,7 +25,7 @@ var errNoRoom = errors.New("the copy does not fit into the memory of Redis")
 // budget compares the memory that a copy needs with the room on each master.
 type budget struct {
 	to      *destination
-	mu      sync.Mutex               // guards the counts of add
+	mu      sync.Mutex               // guards the counters that the add method updates
 	masters map[string]*masterBudget // by address
 	entries int                      // how many entries need memory
 }
@@ -55,7 +56,8 @@ func newBudget(ctx context.Context, to *destination) (*budget, error) {
 	return b, nil
 }
 
-// add counts an entry whose value has this size after compression. It is safe for concurrent use.
+// add adds an entry's estimated memory to the total for its master. valueBytes is the size of the value after
+// compression. It is safe for concurrent use.
 func (b *budget) add(ctx context.Context, e entry, valueBytes int) error {
 	key := b.to.keyOf(e)
 	address, err := b.to.masterOf(ctx, key)
@@ -131,9 +133,9 @@ const remedies = "Raise maxmemory, set REDIS_COMPRESSION=zstd, or copy only rece
 
 // checkUse reads the memory, and returns errNoRoom if the copy has to stop.
 func (b *budget) checkUse(ctx context.Context) error {
-	usages, _ := b.to.readMemory(ctx) // the writes report outages
+	usages, _ := b.to.readMemory(ctx) // ignore the error: in an outage, the next write fails and reports it
 	for address, usage := range usages {
-		stopAt := usage.Bytes(memory.HoldFrom) // for a master that a failover has promoted
+		stopAt := usage.Bytes(memory.HoldFrom) // the fallback for a master that is new since a failover, or whose limit has changed
 		if master := b.masters[address]; master != nil && master.Limit == usage.Limit {
 			stopAt = master.stopAt
 		}

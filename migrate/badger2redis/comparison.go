@@ -14,7 +14,7 @@ type comparison struct {
 	to        *destination
 	report    *report
 	budget    *budget // counts the entries that a copy would write; may be nil
-	overwrite bool    // a copy would write the entries that differ
+	overwrite bool    // whether the copy would overwrite entries that differ
 }
 
 // compareBatch compares the metadata of a batch one by one, and then its configs together.

@@ -44,7 +44,7 @@ func openDestination(ctx context.Context, o redisstate.Options) (*destination, e
 
 func (d *destination) close() error { return errors.Join(d.store.Close(), d.conn.Close()) }
 
-// checkSize rejects what the store would reject, so that a dry run finds it too.
+// checkSize returns an error for a value that is too large for the store, so that a dry run reports such values too.
 func (d *destination) checkSize(size int) error {
 	if limit := cmp.Or(d.options.MaxConfigBytes, redisstate.DefaultMaxConfigBytes); size > limit {
 		return fmt.Errorf("%w: %d bytes; raise REDIS_MAX_CONFIG_BYTES (%d) here and for the workers", redisstate.ErrTooLarge, size, limit)

@@ -15,7 +15,7 @@ type settings struct {
 	namespace         string // the prefix of the Redis keys
 	onConflict        string
 	ttl               time.Duration
-	newest            int // 0: all entries
+	newest            int // how many of the newest entries to copy; 0 means all
 	dryRun            bool
 	verify            bool
 	json              bool

@@ -19,7 +19,8 @@ type counts struct {
 	Skipped     int `json:"skipped"`     // already in Redis, left unchanged
 	Overwritten int `json:"overwritten"` // already in Redis, replaced
 
-	// These count how Redis compares with Badger: after the copy with --verify, and instead of it in a dry run.
+	// These fields count the results of comparing Redis with Badger. The comparison runs in a dry run, and after the
+	// copy with --verify.
 	Same      int `json:"same"`
 	Different int `json:"different"`
 	Missing   int `json:"missing"`
@@ -61,7 +62,7 @@ type report struct {
 
 	started time.Time
 	mu      sync.Mutex               // guards the counts and rejections while the writers run
-	done    int                      // entries of both kinds
+	done    int                      // how many configs and metadata entries this pass has processed
 	bar     *progressbar.ProgressBar // nil without a terminal
 }
 
@@ -84,7 +85,8 @@ func newReport(w io.Writer, total int64) *report {
 	return r
 }
 
-// startPass starts another reading of the source, which finds the rejected entries again.
+// startPass resets the progress and the rejections before a pass over the source. Each pass finds the same rejected
+// entries, which would otherwise be counted twice.
 func (r *report) startPass() {
 	r.done, r.Rejected, r.Rejections = 0, 0, []rejection{}
 	if r.bar != nil {

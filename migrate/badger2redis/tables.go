@@ -63,7 +63,7 @@ func readManifest(path string) (*badger.Manifest, error) {
 func checkFormat(manifest *os.File) error {
 	const formatOfV2, formatOfV3 = 7, 8 // v4 has kept the format of v3
 	var head [8]byte
-	n, _ := manifest.ReadAt(head[:], 0) // Badger reports a manifest that it cannot read
+	n, _ := manifest.ReadAt(head[:], 0) // ignore the error: Badger reports an unreadable manifest later
 	format := binary.BigEndian.Uint32(head[4:])
 	if n < len(head) || string(head[:4]) != "Bdgr" || format == 0 || format >= formatOfV3 {
 		return nil
@@ -94,8 +94,8 @@ func checkTable(path string, manifest *badger.Manifest) error {
 	return nil
 }
 
-// hasIndex reports whether the lengths at the end of a table fit into it. A table ends with its index, the
-// length of the index, its checksum and the length of the checksum.
+// hasIndex reports whether a table file is large enough for the index and the checksum that its footer declares. A
+// table ends with its index, the length of the index, its checksum and the length of the checksum.
 func hasIndex(table *os.File) bool {
 	info, err := table.Stat()
 	if err != nil {

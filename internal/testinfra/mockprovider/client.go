@@ -19,18 +19,18 @@ type Client struct {
 	HTTP *http.Client
 }
 
-// Request is a model call, by its sizes in tokens.
+// Request describes a model call by its token counts.
 type Request struct {
-	Prompt    string // a label
+	Prompt    string // a label that identifies the call in Provider.Calls
 	Tokens    int    // input tokens; the caller of a real provider learns this number from the response
 	Cached    int    // further input, which the provider has in its cache
 	Output    int
 	MaxOutput int
-	IsStream  bool // the response's headers come first
+	IsStream  bool // the provider sends the response headers before it generates the output
 }
 
-// requestBody is as long as a real one, and has the model at its end, as the requests of Anthropic's
-// SDK do.
+// requestBody is the JSON body of a call. Text pads it to a realistic length, and Model comes last, as in the requests
+// of Anthropic's SDK.
 type requestBody struct {
 	Mock      Request `json:"mock"`
 	MaxTokens int     `json:"max_tokens"`
@@ -45,7 +45,7 @@ func (e *RateLimitError) Error() string {
 	return fmt.Sprintf("429 Too Many Requests: retry after %v", e.RetryAfter)
 }
 
-// Generate returns the call's Tokens. The error of a 429 is a *RateLimitError.
+// Generate sends r to the provider, and returns r.Tokens on success. For a 429, it returns a *RateLimitError.
 func (c Client) Generate(ctx context.Context, r Request) (tokens int, err error) {
 	body, err := json.Marshal(requestBody{Mock: r, MaxTokens: r.MaxOutput, Text: strings.Repeat("the ", r.Tokens+r.Cached), Model: "mock"})
 	if err != nil {
@@ -69,7 +69,7 @@ func (c Client) Generate(ctx context.Context, r Request) (tokens int, err error)
 	case http.StatusOK:
 		return r.Tokens, nil
 	case http.StatusTooManyRequests:
-		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After")) // 0 if it names no time
+		seconds, _ := strconv.Atoi(response.Header.Get("Retry-After")) // 0 if the header is missing
 		return 0, &RateLimitError{RetryAfter: time.Duration(seconds) * time.Second}
 	}
 	return 0, fmt.Errorf("mockprovider: status %d", response.StatusCode)

@@ -1,8 +1,9 @@
 // Package mockprovider is one account at a model provider, for tests, benchmarks and examples. It limits calls as the
 // documentation of Anthropic, OpenAI or Azure OpenAI describes, and records them.
 //
-// Where that is silent, it guesses: a bucket holds a whole minute, Anthropic's output may fall below zero, and OpenAI
-// refunds nothing. It has no ramp limits, daily caps or errors within a stream.
+// Where that documentation is silent, the mock guesses: a token bucket holds a whole minute's allowance, Anthropic's
+// output bucket may fall below zero, and OpenAI refunds nothing. It has no ramp limits, daily caps or errors within a
+// stream.
 package mockprovider
 
 import (
@@ -16,7 +17,7 @@ import (
 	"time"
 )
 
-// Rules are a provider's way of counting.
+// Rules selects which provider's method of counting requests and tokens the mock follows.
 type Rules int
 
 const (
@@ -30,10 +31,11 @@ const (
 	Azure
 )
 
-// minRetryAfter is long enough to tell the calls that ignore it from those that were in flight.
+// minRetryAfter is the shortest Retry-After under the Plain rules and after RejectNext. It is long enough for a test to
+// distinguish calls that ignore the header from calls that were already in flight.
 const minRetryAfter = 5 * time.Second
 
-// Account is what a provider allows.
+// Account configures the rate limits and the behavior of a Provider.
 type Account struct {
 	Rules Rules
 	// The limits per minute; 0 means no limit. Under Anthropic's rules, Tokens counts only input. Output applies only
@@ -41,18 +43,19 @@ type Account struct {
 	Requests, Tokens, Output int
 	// RequestWindow is the period over which Requests is enforced. Defaults to a minute.
 	RequestWindow time.Duration
-	// PerToken is how long a call takes for each token of its Output, or under Plain of its Tokens.
+	// PerToken is how long a call takes for each token of Request.Output. The Plain rules use Request.Tokens instead.
 	PerToken time.Duration
 	// IsSilent leaves out the rate-limit headers and Retry-After.
 	IsSilent bool
-	// IsEarly makes the headers show the moment of the request instead of the moment of the response.
+	// IsEarly makes the rate-limit headers report the limits as they were when the request arrived, and not as they are
+	// when the response is sent.
 	IsEarly bool
 }
 
 // Provider is an http.RoundTripper, and may also be a server. It is safe for concurrent use.
 type Provider struct {
 	account Account
-	server  *httptest.Server // nil after New
+	server  *httptest.Server // nil unless Serve created the provider
 
 	mu                       sync.Mutex
 	requests, tokens, output bucket
@@ -81,7 +84,7 @@ func Serve(a Account) *Provider {
 	return p
 }
 
-// Start serves a Plain account.
+// Start calls Serve with an account that follows the Plain rules.
 func Start(tokensPerMinute int, perToken time.Duration) *Provider {
 	return Serve(Account{Tokens: tokensPerMinute, PerToken: perToken})
 }
@@ -107,7 +110,8 @@ func (p *Provider) RejectNext() {
 	p.rejectNext = true
 }
 
-// RejectAll makes all calls get a status without Retry-After for some time, as in an overload or at a spend cap.
+// RejectAll makes the provider reject all calls for the duration d, with the given HTTP status and no Retry-After. This
+// simulates an overload or a spend cap.
 func (p *Provider) RejectAll(status int, d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -121,8 +125,8 @@ func (p *Provider) Calls() Calls {
 	return slices.Clone(p.calls)
 }
 
-// BudgetUse returns the share of the scarcest limit since the first call that was not lost to a full bucket. What the
-// bucket starts with does not count, so it is 1 at most.
+// BudgetUse returns the utilization of the most heavily used limit since the first call, from 0 to 1. Utilization is
+// the fraction of a bucket's refills that did not overflow. The bucket's initial content does not count.
 func (p *Provider) BudgetUse() float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,7 +148,8 @@ func (p *Provider) cost(r Request) float64 {
 	}
 }
 
-// admit records a call, and charges it if the status is 200. A retryAfter of 0 is not sent.
+// admit decides whether to accept a call, and records the call. If the status is 200, it charges the call to the
+// buckets. A retryAfter of 0 means that the response gets no Retry-After header.
 func (p *Provider) admit(r Request) (status int, retryAfter time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -176,7 +181,8 @@ func (p *Provider) admit(r Request) (status int, retryAfter time.Duration) {
 	return status, retryAfter
 }
 
-// produce charges output. A call that has started is never cut off.
+// produce charges generated tokens to the output bucket. The bucket may fall below zero, because a call that has
+// started is never cut off.
 func (p *Provider) produce(tokens int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -89,8 +89,8 @@ func (s *Server) start(ctx context.Context) error {
 	return err
 }
 
-// programs returns the directory of the newest version that Debian has installed, which is not on PATH, or
-// else the directory of the version on PATH.
+// programs returns the directory of the PostgreSQL binaries. It prefers the newest version from Debian's packages,
+// which are not on PATH, and otherwise searches PATH.
 func programs() (string, error) {
 	if found, _ := filepath.Glob("/usr/lib/postgresql/[1-9][0-9]/bin/postgres"); len(found) > 0 {
 		return filepath.Dir(found[len(found)-1]), nil
@@ -102,8 +102,8 @@ func programs() (string, error) {
 	return filepath.Dir(path), nil
 }
 
-// handOver gives the directory to the user postgres if this process is root, which PostgreSQL
-// refuses. It returns nil for the user of this process.
+// handOver makes the user postgres the owner of the server's directory, and returns that user's credential, because
+// PostgreSQL refuses to run as root. If this process is not root, handOver does nothing and returns nil.
 func (s *Server) handOver() (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil

@@ -29,7 +29,7 @@ type Command struct {
 	Env []string
 	// Output receives stdout and stderr. Defaults to the null device.
 	Output *os.File
-	// Credential is the user to run as, for a parent that is root.
+	// Credential is the user that the child runs as. Setting it requires this process to be root.
 	Credential *syscall.Credential
 	// StopSignal is what Stop sends before SIGKILL. Defaults to SIGTERM.
 	StopSignal syscall.Signal
@@ -143,7 +143,8 @@ func (p *Process) Kill() {
 	<-p.done
 }
 
-// Stop sends the stop signal, also to a child that SIGSTOP has paused, and kills it after grace.
+// Stop sends the stop signal, and kills the child if it has not exited after grace. It first resumes the child, in case
+// SIGSTOP has paused it.
 func (p *Process) Stop(grace time.Duration) {
 	_ = p.Signal(syscall.SIGCONT)
 	_ = p.Signal(p.stop)

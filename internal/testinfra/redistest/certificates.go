@@ -17,15 +17,15 @@ import (
 	"time"
 )
 
-// Certificates are the PEM files of a certificate for localhost that is its own authority. Servers
-// and clients use the same one.
+// Certificates holds the PEM files of a self-signed certificate for localhost. The same certificate serves as the CA,
+// server and client certificate.
 type Certificates struct {
 	CAFile, ClientCertFile, ClientKeyFile string
 
-	client *tls.Config // trusts the server and has the certificate
+	client *tls.Config // trusts the server, and presents the client certificate
 }
 
-// Renew replaces the files by the files of another authority. Clients of this package keep the old
+// Renew overwrites the files with a new self-signed certificate and its key. Clients of this package keep the old
 // certificate.
 func (c *Certificates) Renew() error {
 	_, err := newCertificates(filepath.Dir(c.CAFile))

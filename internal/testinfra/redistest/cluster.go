@@ -97,7 +97,7 @@ func (c *Cluster) form(ctx context.Context) error {
 	return c.awaitWhole(ctx)
 }
 
-// firstSlotOf returns the first slot that form gives to a master.
+// firstSlotOf returns the first hash slot that is initially assigned to the master with the given index.
 func firstSlotOf(master int) int { return master * slotCount / masterCount }
 
 // awaitWhole waits until every node sees six connected nodes, and each master has its replica in
@@ -112,7 +112,7 @@ func (c *Cluster) awaitWhole(ctx context.Context) error {
 	return c.Settle(ctx)
 }
 
-// checkNodesView returns an error unless the node sees a whole cluster.
+// checkNodesView returns an error unless the node reports a healthy cluster, with all nodes connected and three masters.
 func (c *Cluster) checkNodesView(ctx context.Context, node *redis.Client) error {
 	if err := checkClusterState(ctx, node); err != nil {
 		return err
@@ -170,7 +170,8 @@ func (c *Cluster) Slot(ctx context.Context, key string) (slot int, err error) {
 	return slot, err
 }
 
-// Owner returns the master of the slot and a replica of it (nil: none), as the first node that responds sees them.
+// Owner returns the slot's master and one of its replicas, according to the first node that responds. replica is nil if
+// the master has none.
 func (c *Cluster) Owner(ctx context.Context, slot int) (master, replica *Server, err error) {
 	for _, node := range c.nodes {
 		if node.killed() {
@@ -226,7 +227,7 @@ func (c *Cluster) Settle(ctx context.Context) error {
 	return nil
 }
 
-// pair is Owner for a slot whose master has a replica.
+// pair is like Owner, but returns an error if the master has no replica.
 func (c *Cluster) pair(ctx context.Context, slot int) (master, replica *Server, err error) {
 	master, replica, err = c.Owner(ctx, slot)
 	if err == nil && replica == nil {

@@ -45,7 +45,7 @@ func (c *Cluster) BeginMigration(ctx context.Context, slot int) (*Migration, err
 	return &Migration{slot: slot, from: from, to: to, toID: toID}, nil
 }
 
-// Move moves up to most keys of the slot, and returns their number.
+// Move migrates some of the slot's keys to the new master, and returns how many. The argument most limits their number.
 func (m *Migration) Move(ctx context.Context, most int) (moved int, err error) {
 	err = m.from.control(func(client *redis.Client) error {
 		keys, err := client.ClusterGetKeysInSlot(ctx, m.slot, most).Result()

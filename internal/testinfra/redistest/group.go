@@ -69,7 +69,8 @@ func until(ctx context.Context, what string, reached func() error) error {
 	}
 }
 
-// hasReached reads a replica's line of INFO, like "ip=127.0.0.1,port=6380,state=online,offset=14,lag=0".
+// hasReached reports whether a replica is online and has reached the replication offset want. replica is its line in
+// the master's INFO, such as "ip=127.0.0.1,port=6380,state=online,offset=14,lag=0".
 func hasReached(replica string, want int64) bool {
 	_, rest, _ := strings.Cut(replica, "offset=")
 	number, _, _ := strings.Cut(rest, ",")
@@ -85,7 +86,7 @@ func addresses(servers []*Server) string {
 	return strings.Join(list, ",")
 }
 
-// each calls do for all servers one after the other, with a client of the user with all rights.
+// each calls do for each server in turn, with a client that has all ACL permissions. It stops at the first error.
 func each(servers []*Server, do func(i int, client *redis.Client) error) error {
 	for i, s := range servers {
 		err := s.control(func(client *redis.Client) error { return do(i, client) })

@@ -14,13 +14,13 @@ type Option func(*settings)
 type settings struct {
 	password         string
 	sentinelPassword string
-	users            []string // as in an ACL file
+	users            []string // user definitions, in the syntax of an ACL file
 	aclFile          bool
 	unixSocket       bool
 	tls              tlsMode
 	certificates     *Certificates // nil without TLS
 	lines            []string      // further lines of the configuration file
-	arguments        []string      // after the configuration file
+	arguments        []string      // command-line arguments that follow the configuration file's path
 }
 
 type tlsMode int
@@ -92,13 +92,15 @@ func configure(dir string, opts []Option) (s settings, err error) {
 	return s, nil
 }
 
-// with returns the settings with further lines of configuration, before the caller's lines.
+// with returns a copy of the settings with additional configuration lines. They go before the existing lines, so that
+// the lines of WithConfig override them.
 func (s settings) with(lines ...string) settings {
 	s.lines = append(lines, s.lines...)
 	return s
 }
 
-// url completes u, whose Scheme is "", "+sentinel" or "+cluster".
+// url returns u as a string, with the credentials and the full scheme. u.Scheme holds only the suffix of the scheme:
+// "", "+sentinel" or "+cluster".
 func (s settings) url(user, password string, u url.URL) string {
 	if s.tls == tlsOff {
 		u.Scheme = "redis" + u.Scheme

@@ -99,15 +99,15 @@ func (s *Sentinel) sentinelSettings(port string) settings {
 	}
 }
 
-// shortenIntervals makes the sentinel work faster than for real networks, where it publishes
-// every 2 s and reads INFO every 10 s. The values have limits:
+// shortenIntervals shortens a sentinel's timers to speed up failovers. By default, a sentinel publishes every 2 s and
+// reads INFO every 10 s. The intervals cannot be arbitrarily short:
 //
-// During a failover the leader reads INFO every second, whatever the setting. The other sentinels undo the
-// promotion after four publish periods, so these must not be shorter. A sentinel does not promote a replica whose
-// last INFO is older than five pings, so five pings must take longer than that second (sentinelSelectSlave of Redis
-// 7; with pings of 40 ms, no failover succeeded within 30 s).
+// During a failover the leader reads INFO every second, whatever the setting. The other sentinels undo the promotion
+// after four publish periods, so four periods must not be shorter than that second. A sentinel does not promote a
+// replica whose last INFO is older than five pings, so five pings must take longer than that second
+// (sentinelSelectSlave of Redis 7; with pings of 40 ms, no failover succeeded within 30 s).
 //
-// Servers without this command are only slower.
+// If the server rejects SENTINEL DEBUG, the error is ignored, and failovers just take longer.
 func shortenIntervals(ctx context.Context, sentinel *redis.Client) error {
 	err := sentinel.Do(ctx, "sentinel", "debug", "info-period", "400", "ping-period", "400",
 		"ask-period", "100", "publish-period", "700").Err()
@@ -165,7 +165,7 @@ func (s *Sentinel) awaitWhole(ctx context.Context, primary *Server) error {
 	return primary.awaitReplicas(ctx, replicaCount)
 }
 
-// checkSentinelsView returns an error unless the sentinel sees a whole deployment with this primary.
+// checkSentinelsView returns an error unless the sentinel reports this primary, both replicas as healthy, and all sentinels.
 func checkSentinelsView(ctx context.Context, sentinel *redis.Client, primary *Server) error {
 	state, err := sentinel.Info(ctx, "sentinel").Result()
 	if err != nil {
@@ -236,7 +236,7 @@ func (s *Sentinel) KillPrimary(ctx context.Context) (killed, promoted *Server, e
 	return killed, promoted, err
 }
 
-// awaitOther waits until the first sentinel reports a primary other than old, and that one has the role.
+// awaitOther waits until the first sentinel reports a primary other than old, and that server reports itself as a master.
 func (s *Sentinel) awaitOther(ctx context.Context, old *Server) (primary *Server, err error) {
 	err = until(ctx, "another primary than "+old.Addr(), func() error {
 		primary, err = s.Primary(ctx)

@@ -36,8 +36,8 @@ func newClient(tb testing.TB, options *redis.Options) *redis.Client {
 	return client
 }
 
-// Options are the options of Client, for callers that change some: a pool of 32 connections, no retries, timeouts
-// of 5 s, and the deadlines of contexts.
+// Options returns the options that Client uses, so that a caller can adapt them. They specify a pool of 32 connections,
+// no retries and timeouts of 5 s, and make the client respect context deadlines.
 func (s *Server) Options() *redis.Options {
 	options := &redis.Options{
 		Addr: s.Addr(), Password: s.settings.password,
@@ -58,7 +58,7 @@ func (s *Server) controlOptions() *redis.Options {
 	return options
 }
 
-// control calls do with a client of the user with all rights.
+// control calls do with a temporary client that has all ACL permissions.
 func (s *Server) control(do func(*redis.Client) error) error {
 	client := redis.NewClient(s.controlOptions())
 	defer func() { _ = client.Close() }()
@@ -97,7 +97,7 @@ func (s *Server) info(ctx context.Context, section string) (map[string]string, e
 	return fields, err
 }
 
-// awaitReplicas waits until the server is a master, and n replicas have the writes that it has then.
+// awaitReplicas waits until the server is a master, and then until n replicas have received all its writes up to that moment.
 func (s *Server) awaitReplicas(ctx context.Context, n int) error {
 	const unknown = -1
 	var wantOffset int64 = unknown

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	controlUser = "redistest" // and its password
+	controlUser = "redistest" // the name, and also the password, of the ACL user that has all permissions
 	configName  = "redis.conf"
 )
 
@@ -53,7 +53,8 @@ func (s *Server) listenDirectives() (lines []string) {
 	)
 }
 
-// userDirectives define the users. With WithACLFile they name that file, which userDirectives writes.
+// userDirectives returns the configuration lines that define the users. With WithACLFile, it writes the users to an ACL
+// file, and returns a line that refers to the file.
 func (s *Server) userDirectives() ([]string, error) {
 	users := append([]string{"user " + controlUser + " on >" + controlUser + " ~* &* +@all"}, s.settings.users...)
 	if s.settings.aclFile {
@@ -76,7 +77,7 @@ func writeLines(file string, lines []string) error {
 	return nil
 }
 
-// directive returns a line of redis.conf, whose values may have any characters.
+// directive formats a line of redis.conf. It quotes the values, so they may contain any characters.
 func directive(name string, values ...string) string {
 	for _, value := range values {
 		name += " " + strconv.QuoteToASCII(value)

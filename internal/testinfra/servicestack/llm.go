@@ -15,7 +15,8 @@ const (
 	requestBurst      = 50
 )
 
-// mockLLM responds with the first sentence of its input. Package mockprovider only counts tokens, and returns no text.
+// mockLLM returns a rate-limited handler that responds with the first sentence of its input. Package mockprovider
+// cannot be used here, because it only counts tokens and returns no text.
 func mockLLM(think func(ctx context.Context, input string)) http.Handler {
 	limit := rate.NewLimiter(requestsPerSecond, requestBurst)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -27,11 +27,11 @@ const stopGrace = 30 * time.Second
 // Stack is the service and its servers. Start sets the fields.
 type Stack struct {
 	URL, RedisURL string
-	Keys          map[string]string // by tenant
-	Dir           string            // has api.log and worker.log
+	Keys          map[string]string // API keys, by tenant
+	Dir           string            // the directory that contains api.log and worker.log
 	API, Worker   Process
 
-	stops []func() // in the order of the starts
+	stops []func() // cleanup functions, which Stop calls in reverse order
 }
 
 // Process is one process of the service.
@@ -119,7 +119,7 @@ func (s *Stack) reserveAddress() (string, error) {
 	return loopback.Address(port), nil
 }
 
-// startProcess waits until the address that readyURL returns responds with 200.
+// startProcess starts the service in the given role, and waits until the URL from readyURL responds with 200.
 func (s *Stack) startProcess(ctx context.Context, role string, env []string, readyURL func(metrics string) string) (Process, error) {
 	address, err := s.reserveAddress()
 	if err != nil {

@@ -78,7 +78,7 @@ func (s *servers) start(ctx context.Context, dir string) error {
 	if err := preferPortsOfThisCheckout(); err != nil {
 		return err
 	}
-	temporalPort, err := loopback.Port() // released with this process
+	temporalPort, err := loopback.Port() // the port stays reserved until this process exits
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (s *servers) environment() []string {
 	for _, node := range s.cluster.Nodes() {
 		nodes = append(nodes, strconv.Itoa(node.Port()))
 	}
-	slices.Sort(nodes) // they have started in any order
+	slices.Sort(nodes) // the nodes start in any order, and a changing value would defeat Go's test cache
 	return []string{
 		redistest.SharedEnv + "=" + strconv.Itoa(s.redis.Port()),
 		redistest.SharedClusterEnv + "=" + strings.Join(nodes, ","),

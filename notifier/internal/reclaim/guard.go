@@ -49,7 +49,7 @@ type Guard struct {
 	deniedWarning sync.Once
 }
 
-// Redis is where the events are.
+// Redis describes the Redis deployment and the keys in which the events are stored.
 type Redis struct {
 	Client  redis.UniversalClient
 	Space   keys.Space
@@ -74,16 +74,16 @@ func (g *Guard) tend(ctx context.Context, master *memory.Master) {
 	r.run(ctx)
 }
 
-// Admission is what a master accepts at present.
+// Admission says whether a publisher may send events to a master now, and how many.
 type Admission struct {
 	Wait         bool // no event may be sent now
-	hopeless     bool // no round will make room, so a caller that waits should give up
+	hopeless     bool // no cleanup round will free enough memory, so Admit stops waiting
 	DropProgress bool // the rounds cannot free enough memory, so progress events are dropped
-	Trip         Room // what one round trip may carry, or zero if the memory has no limit
+	Trip         Room // the size limit of one round trip; zero if Redis has no memory limit
 }
 
-// Admit returns what the master with this address accepts. If a round may make room, Admit waits for
-// the room, but no longer than patience.
+// Admit decides whether events may be sent to the master with this address. If the master is nearly full and a cleanup
+// round may free memory, Admit waits for that, but no longer than patience.
 func (g *Guard) Admit(ctx context.Context, address string, patience time.Duration) Admission {
 	master := g.Monitor.Master(address)
 	if master == nil {
@@ -127,7 +127,7 @@ func (g *Guard) isFlooding(master *memory.Master, usage memory.Usage) bool {
 	return usage.Peak < usage.Limit && time.Since(filledAt) < 2*g.readingTime && written >= usage.Bytes(floodShare)
 }
 
-// lastRound returns the last known result for a master, or an empty one.
+// lastRound returns the result of the last known cleanup round on a master, or an empty result.
 func (g *Guard) lastRound(master *memory.Master) *roundResult {
 	value, _ := g.reclaimers.Load(master)
 	if r, hasStarted := value.(*reclaimer); hasStarted {

@@ -34,9 +34,9 @@ const (
 	Both = ToServer | ToClient
 )
 
-// Counts is what a proxy has done so far.
+// Counts holds the number of faults of each kind that a proxy has caused so far.
 type Counts struct {
-	Refused     int // connections that it could not open
+	Refused     int // client connections that the proxy could not connect to the target
 	RepliesLost int // replies that LoseReplies or BreakAtRandom lost with their connection
 	RequestsCut int // requests of which BreakAtRandom delivered only the beginning
 	Swallowed   int // pieces of data that BlackHole dropped
@@ -58,7 +58,7 @@ type Proxy struct {
 	counts Counts
 }
 
-// faults are those that methods have switched on for all connections.
+// faults holds the faults that are currently enabled for all connections.
 type faults struct {
 	delay         time.Duration
 	swallow       Direction
@@ -94,7 +94,7 @@ func Start(tb testing.TB, target string) *Proxy {
 // Addr returns the host:port that clients dial.
 func (p *Proxy) Addr() string { return loopback.Address(p.port) }
 
-// Counts returns what has happened so far.
+// Counts returns the current fault counts.
 func (p *Proxy) Counts() Counts {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -115,8 +115,8 @@ func (p *Proxy) BlackHolePresent(d Direction) { p.each(func(l *link) { l.swallow
 // the command, and the client does not learn it. New connections work.
 func (p *Proxy) LoseReplies() { p.each(func(l *link) { l.loseNext = true }) }
 
-// BreakAtRandom breaks the connection at a share of all requests and replies, until Heal. Such a reply is lost. Such a
-// request is cut at a random byte, so the server may execute half of a pipeline.
+// BreakAtRandom makes each request and reply break its connection with the probability share, until Heal. An affected
+// reply is lost. An affected request is cut at a random byte, so the server may execute half of a pipeline.
 func (p *Proxy) BreakAtRandom(share float64, seed uint64) {
 	p.change(func() {
 		p.faults.breakShare = share
@@ -124,7 +124,7 @@ func (p *Proxy) BreakAtRandom(share float64, seed uint64) {
 	})
 }
 
-// ResetCommands resets each connection at its next command, also new ones, until Heal.
+// ResetCommands makes the proxy reset any connection, open or new, that sends a command. It lasts until Heal.
 func (p *Proxy) ResetCommands() { p.change(func() { p.faults.resetCommands = true }) }
 
 // Reset resets all open connections.
@@ -257,8 +257,8 @@ const (
 // decision is an action with its parameters.
 type decision struct {
 	action    action
-	delay     time.Duration // before the action
-	keptBytes int           // how many bytes the action cut delivers
+	delay     time.Duration // how long to wait before the action
+	keptBytes int           // how many bytes to deliver if the action is cut
 }
 
 // decide returns what to do with a piece of data.
@@ -302,7 +302,7 @@ func (l *link) abort() {
 	l.close()
 }
 
-// close closes both connections normally: delivered data arrives.
+// close closes both connections without a reset, so data that was already written still arrives.
 func (l *link) close() {
 	_ = l.client.Close()
 	if l.server != nil {

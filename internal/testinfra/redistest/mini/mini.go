@@ -1,8 +1,7 @@
 // Package mini starts embedded servers that tests can stop and start again.
 //
-// Outgoing connections can take the port of a stopped server if the operating system chose it.
-// Then the server cannot start again. The servers of this package have ports that the tests of
-// all processes reserve.
+// If the operating system chose a server's port, an outgoing connection could take that port while the server is
+// stopped, and the restart would fail. So this package uses ports that are reserved across all test processes.
 //
 // For locks, expiry and failover use package redistest: miniredis proves nothing about them.
 package mini

@@ -6,8 +6,8 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 )
 
-// Says runs a server that answers PING, and INFO with the given text, until the test ends. It
-// listens on addr, with a free port if that is 0, and returns the address.
+// Says runs a server that answers PING, and INFO with the given text, until the test ends. It listens on addr, and
+// returns the actual address. If the port in addr is 0, it picks a free port.
 func Says(tb testing.TB, addr, info string) string {
 	tb.Helper()
 	s, err := server.NewServer(addr)

@@ -13,7 +13,7 @@ const ModelClaudeSonnet5 = "claude-sonnet-5"
 
 // The types of the SDK, with the fields that the manual uses.
 type (
-	// Client calls nobody.
+	// Client stands in for the SDK's client, and sends no requests.
 	Client struct{ Messages MessageService }
 	// MessageService replies to each message with "re: " and its text.
 	MessageService struct{}
