@@ -1,4 +1,5 @@
-// Package activities has the functions that workflow and activity code calls. The root package has the usual ones too.
+// Package activities has the functions that workflow and activity code calls. The root package also exports the most
+// common of these functions.
 //
 //	prompt, err := activities.Config[Prompt](ctx) // the workflow has called WithConfig
 //	err = activities.Progress(ctx, activities.Done{Done: 1, Total: 3})

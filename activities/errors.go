@@ -30,15 +30,17 @@ var (
 // PluginMisuse is the type of ApplicationErrors that indicate programming errors. They are not retryable.
 const PluginMisuse = "PluginMisuse"
 
-// misuse returns a non-retryable error, which activities may return unchanged. Its message has the text of err, because
-// status events show only the message.
+// misuse wraps err in a non-retryable error, which activities may return unchanged. The message includes the text of
+// err, because status events show only an error's message and not its cause.
 func misuse(op string, err error) error {
-	// The cause has an unnamed type, because the SDK would print a type's name and describe the cause as retryable.
+	// The cause is wrapped in an unnamed struct type. For a named type, the SDK would print the type's name and describe
+	// the cause as retryable.
 	cause := struct{ briefError }{briefError{err}}
 	return temporal.NewNonRetryableApplicationError(fmt.Sprintf("activities: %s: %v", op, err), PluginMisuse, cause)
 }
 
-// briefError matches an error in errors.Is without repeating its text. The SDK prints each cause after the message.
+// briefError matches err in errors.Is, but has a short fixed text. The SDK prints each cause after the message, so the
+// text of err would otherwise appear twice.
 type briefError struct{ err error }
 
 func (briefError) Error() string { return "a programming error" }

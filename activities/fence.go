@@ -10,7 +10,7 @@ import (
 // interceptors.RunLocked, else the lock of the activity's policy, else the lock of the first interceptors.WithLock.
 // Permits of limits do not count.
 //
-// Store the token with every write to a database, and reject writes whose token is lower than the stored one. It
+// Store the token with every write to a database, and reject writes whose token is lower than the stored one. The token
 // increases, with gaps, each time the resource is locked, and needs 64 bits (BIGINT). Errors: [ErrNoLease],
 // [ErrNoPlugin].
 func Fence(ctx context.Context) (uint64, error) {

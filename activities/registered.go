@@ -38,8 +38,9 @@ func Register(r Registry) {
 	r.RegisterActivityWithOptions(holdStep, options(hold.AwaitActivity))
 }
 
-// holdStep is registered for the activities of RunLocked and RunLimited. The plugin's interceptor does their
-// work, and never calls it. Its error is retryable, since another worker may have the plugin.
+// holdStep is a placeholder that is registered for the activities of RunLocked and RunLimited. The plugin's interceptor
+// does the work of those activities itself, so holdStep runs only on a worker without the plugin. The error is
+// retryable, since the retry may reach a worker that has the plugin.
 func holdStep(context.Context) error {
 	return fmt.Errorf("activities: RunLocked or RunLimited: %w", ErrNoPlugin)
 }

@@ -43,11 +43,12 @@ func activityRows() []harness.Row {
 
 const (
 	stepsPerWorkflow = 10
-	workflowsAtOnce  = 20 // keep worker and server busy
-	workerSlots      = 50 // for activities; the polls reserve some
+	workflowsAtOnce  = 20 // enough to keep the worker and the server busy
+	workerSlots      = 50 // activity slots; each open poll reserves one
 )
 
-// steps is the input of stepsWorkflow: what its activities get.
+// steps is the input of stepsWorkflow. It selects how the activities get their config, and whether they need a lock or
+// a permit.
 type steps struct {
 	Ref      redisstate.Ref     `json:",omitzero"` // set if, and only if, the worker has the plugin
 	Argument *taskconfig.Config `json:",omitempty"`
@@ -64,7 +65,7 @@ func limited(s *stage) steps     { return steps{Ref: s.ref, Limit: workerSlots} 
 
 func (s steps) needsPlugin() bool { return s.Ref != redisstate.Ref{} }
 
-// pluginFor returns the plugin of the worker for an input, or nil.
+// pluginFor returns the stage's plugin if a workflow with this input needs the plugin, and otherwise nil.
 func (s *stage) pluginFor(input steps) *worker.Plugin {
 	if input.needsPlugin() {
 		return s.plugin
@@ -88,7 +89,7 @@ func (c stepping) latency(ctx context.Context, env *harness.Env) (harness.Outcom
 	return harness.Latency(rounds), nil
 }
 
-// throughput compares the activities a second while many workflows run.
+// throughput compares how many activities complete per second while many workflows run.
 func (c stepping) throughput(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	workflows := env.Size(workflowsAtOnce, 2)
 	rounds, err := c.compare(ctx, env, harness.Plan{Slices: 4, Samples: 1}, func(s side, input steps) harness.Op {
@@ -112,7 +113,7 @@ func (c stepping) throughput(ctx context.Context, env *harness.Env) (harness.Out
 	return outcome, nil
 }
 
-// compare starts a worker for each side, and lets their operations take turns.
+// compare starts one worker for our side and one for the baseline, and times the operation on the two alternately.
 func (c stepping) compare(ctx context.Context, env *harness.Env, plan harness.Plan, operation func(side, steps) harness.Op) ([]harness.Round, error) {
 	stage, err := newStage(ctx, env)
 	if err != nil {

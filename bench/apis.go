@@ -24,7 +24,8 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// apiRows measure the transport where it has nothing to protect, and so can only do harm.
+// apiRows measure the transport against an API whose rate limit is never reached, so any delay that the transport adds
+// is a pure loss.
 func apiRows() []harness.Row {
 	return []harness.Row{
 		{
@@ -41,7 +42,8 @@ func apiRows() []harness.Row {
 	}
 }
 
-// apiLoad is an API on loopback that reports plenty of room, and callers that never run out of work.
+// apiLoad describes a local mock API that reports a rate limit far above the load, and callers that send requests in a
+// loop. hopeless is the number of additional callers whose requests always get a 429.
 type apiLoad struct {
 	callers, hopeless int
 	latency           time.Duration
@@ -72,7 +74,7 @@ func (l apiLoad) compare(ctx context.Context, env *harness.Env) (harness.Outcome
 	return harness.Ratio(harness.PerSecond, pairs), ctx.Err()
 }
 
-// newRegistry returns the accounts of one process.
+// newRegistry creates a registry of accounts, like the one in which each worker process tracks rate limits.
 func newRegistry(ctx context.Context, env *harness.Env, client redis.UniversalClient) (*accounts.Registry, error) {
 	space, err := keys.NewSpace("bench", "")
 	if err != nil {
@@ -83,7 +85,8 @@ func newRegistry(ctx context.Context, env *harness.Env, client redis.UniversalCl
 	return registry, nil
 }
 
-// callsPerSecond starts a new API, and so a new account.
+// callsPerSecond runs the callers for the given time, and returns the rate of successful calls. It starts a new API
+// server each time, so the transport sees a new account and knows nothing from earlier rounds.
 func (l apiLoad) callsPerSecond(ctx context.Context, transport http.RoundTripper, lasts time.Duration) float64 {
 	api := httptest.NewServer(l.handler())
 	defer api.Close()

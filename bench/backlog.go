@@ -22,10 +22,11 @@ import (
 
 const (
 	backlogLimit = 5
-	batchSize    = 25 // activities of a workflow
+	batchSize    = 25 // the number of activities that each workflow schedules
 )
 
-// onePartition makes Temporal keep a strict order.
+// onePartition has the server settings that give each task queue a single partition, so that Temporal dispatches tasks
+// in strict order.
 var onePartition = map[string]string{"matching.numTaskqueueReadPartitions": "1", "matching.numTaskqueueWritePartitions": "1"}
 
 // backlogRows compare three workers behind a queue limit with one worker that has as many slots and no plugin.
@@ -115,7 +116,8 @@ func (p backlogPlan) measure(ctx context.Context, env *harness.Env) (result back
 	return result, nil
 }
 
-// fill schedules more activities than all rounds can use up, and waits until Temporal has them.
+// fill creates the backlog: it schedules more activities than the workers can complete in all rounds, and waits until
+// Temporal lists them as pending.
 func (p backlogPlan) fill(ctx context.Context, f *fleets, queue string) error {
 	lasting := time.Duration(f.env.Rounds()+1)*p.round*3/2 + 5*p.each
 	for range 1 + backlogLimit*int(lasting/p.each)/batchSize {
@@ -134,7 +136,8 @@ func (p backlogPlan) fill(ctx context.Context, f *fleets, queue string) error {
 	return nil
 }
 
-// runRound lets a round pass, and times urgent workflows on both queues meanwhile.
+// runRound waits for the duration of one round. If the plan has urgent workflows, it meanwhile runs them on both
+// queues, and returns how long each took.
 func (p backlogPlan) runRound(ctx context.Context, f *fleets, ourQueue, theirQueue string) (round harness.Round, err error) {
 	if !p.hasUrgent {
 		return round, sleep(ctx, p.round)
@@ -155,7 +158,7 @@ func (p backlogPlan) runRound(ctx context.Context, f *fleets, ourQueue, theirQue
 }
 
 func timeUrgent(ctx context.Context, f *fleets, queue string, samples *[]time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // less than the backlog takes
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // expires if the workflow has to wait for the whole backlog
 	defer cancel()
 	began := time.Now()
 	run, err := f.startWorkflow(ctx, batchWorkflow, batch{Queue: queue, Size: 1, Priority: 1})
@@ -169,7 +172,8 @@ func timeUrgent(ctx context.Context, f *fleets, queue string, samples *[]time.Du
 	return nil
 }
 
-// backlogSide is the activity of a side, and what it has seen.
+// backlogSide implements the activity for one side of the comparison. It records how long the activities run, and
+// counts the workers' requests to Temporal.
 type backlogSide struct {
 	queue string
 	each  time.Duration
@@ -179,7 +183,7 @@ type backlogSide struct {
 	running   int
 	busy      time.Duration // the sum of the times of all activities, up to changedAt
 	changedAt time.Time
-	requests  map[string]int // by method
+	requests  map[string]int // the number of requests to Temporal, by gRPC method
 }
 
 func (p backlogPlan) newSide(queue string) *backlogSide {
@@ -202,7 +206,8 @@ func (s *backlogSide) call(ctx context.Context) error {
 	return err
 }
 
-// addRunning brings busy up to date. The caller holds the mutex.
+// addRunning adds the activities' running time since the last change to s.busy, and then adds n to the number of
+// running activities. The caller must hold s.mu.
 func (s *backlogSide) addRunning(n int) {
 	now := time.Now()
 	s.busy += time.Duration(s.running) * now.Sub(s.changedAt)
@@ -237,7 +242,8 @@ func (s *backlogSide) startCounting() {
 	clear(s.requests)
 }
 
-// extraRequests returns the requests for each activity, without those that the SDK sends periodically.
+// extraRequests returns the mean number of requests to Temporal per completed activity. It does not count the poll that
+// delivered the activity, the report of its result, or the requests that the SDK sends periodically.
 func (s *backlogSide) extraRequests(env *harness.Env) float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

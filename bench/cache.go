@@ -75,8 +75,8 @@ func runConfigHitRate(ctx context.Context, env *harness.Env) (harness.Outcome, e
 	for _, c := range configs {
 		database[c.ID] = c
 	}
-	// This Redis only serves to get the references, by saving the configs. The workers use another, empty
-	// one.
+	// The configs are saved in this Redis only to obtain their references. The workers use another Redis, which starts
+	// empty.
 	server, _, err := env.Redis(ctx, 1)
 	if err != nil {
 		return harness.Outcome{}, err
@@ -129,7 +129,7 @@ func readConfigs(ctx context.Context, env *harness.Env, r *rand.Rand, database m
 	return readCounts{reads: reads, loads: int(loads.Load()), minLoads: len(distinct)}, err
 }
 
-// readStates changes and reads many states concurrently. A state is the number of its commits.
+// readStates changes and reads many states concurrently. Each state is a counter that every commit increments.
 func readStates(ctx context.Context, env *harness.Env, r *rand.Rand) (readCounts, error) {
 	server, _, err := env.Redis(ctx, 1)
 	if err != nil {
@@ -189,7 +189,7 @@ func commitAndRead(ctx context.Context, anyWorker func() *redisstate.Cache[int64
 	return nil
 }
 
-// newCache returns the cache of a new worker.
+// newCache creates a state cache with its own plugin and connections, as a separate worker would have.
 func newCache(ctx context.Context, env *harness.Env, url string, load func(context.Context, string) (int64, error)) (*redisstate.Cache[int64], error) {
 	plugin, err := pluginWith(ctx, env, worker.Options{Redis: redisstate.Options{URL: url}})
 	if err != nil {

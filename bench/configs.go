@@ -23,7 +23,7 @@ import (
 
 // configRows measure reads and writes of task configs of 2 KB by one caller.
 func configRows() []harness.Row {
-	// The batches make the slices of both sides last about 8 ms.
+	// The batch sizes are chosen so that each side runs for about 8 ms before the other side takes its turn.
 	fromMemory := harness.Plan{Slices: 10, Samples: 25, Batch: 2000, TheirBatch: 10}
 	roundTrips := harness.Plan{Slices: 30, Samples: 40}
 	noNearCache := redisstate.Options{NearCacheBytes: -1}
@@ -228,8 +228,8 @@ func setAll(ctx context.Context, client *redis.Client, configs []*taskconfig.Con
 	return nil
 }
 
-// runMemory measures the memory that a config takes in Redis. It saves new configs in each round, because
-// the same ones would take the same memory.
+// runMemory measures the memory that a config takes in Redis. It saves new configs in each round, because the same
+// configs would give the same result in every round.
 func runMemory(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	r := env.Rand()
 	var pairs []harness.Pair

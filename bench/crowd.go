@@ -32,14 +32,15 @@ func crowdRows() []harness.Row {
 		},
 		{
 			Key: "crowd_processor", How: "part of a core that this worker takes; without the plugin, where the activities only wait",
-			Run: both.row(func(ours, theirs usage) harness.Outcome { // no ratio: theirs is nearly 0
+			// A ratio would be meaningless, because the worker without the plugin uses almost no CPU.
+			Run: both.row(func(ours, theirs usage) harness.Outcome {
 				return harness.OursOnly(harness.Part, []harness.Pair{{Ours: ours.cores, Theirs: theirs.cores}})
 			}),
 		},
 	}
 }
 
-// usage is what a worker takes while its activities run.
+// usage is the memory and CPU that a worker uses while its activities run.
 type usage struct{ bytes, cores float64 }
 
 // crowds has the usage with and without the plugin. One measurement serves all rows.
@@ -48,7 +49,8 @@ type crowds struct {
 	ours, theirs usage
 }
 
-// row returns the row that compares one figure of the usage.
+// row returns a function for harness.Row.Run. The function takes the measurement unless another row already has, and
+// calls compare to turn the usage of both workers into the row's outcome.
 func (c *crowds) row(compare func(ours, theirs usage) harness.Outcome) func(context.Context, *harness.Env) (harness.Outcome, error) {
 	return func(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 		if err := c.measureOnce(ctx, env); err != nil {
@@ -74,11 +76,11 @@ func (c *crowds) measureOnce(ctx context.Context, env *harness.Env) error {
 	return err
 }
 
-// crowd holds activities until it has been measured.
+// crowd keeps many activities running until the worker's usage has been measured.
 type crowd struct {
 	missing  atomic.Int64  // activities that have not begun
 	complete chan struct{} // closed when all activities have begun
-	measured chan struct{} // closed to end them
+	measured chan struct{} // closed to make the activities return
 }
 
 // measureCrowd starts servers, a worker and its activities, and measures this process. It does not wait for the
@@ -98,7 +100,7 @@ func measureCrowd(ctx context.Context, env *harness.Env, inputOf func(*stage) st
 	s, err := stage.start(env, setup{
 		queue:  "crowd",
 		plugin: stage.pluginFor(input),
-		slots:  size + worker.DefaultActivityPollers, // each open poll reserves one
+		slots:  size + worker.DefaultActivityPollers, // each open poll reserves a slot
 		register: func(r sdkworker.Registry) {
 			r.RegisterWorkflow(crowdWorkflow)
 			r.RegisterActivity(c.Stay)
@@ -112,13 +114,14 @@ func measureCrowd(ctx context.Context, env *harness.Env, inputOf func(*stage) st
 			return usage{}, err
 		}
 	}
-	watchFor := time.Duration(env.Size(20, 1)) * time.Second // leases are renewed every 10 s
+	watchFor := time.Duration(env.Size(20, 1)) * time.Second // long enough to include lease renewals, which come every 10 s
 	used, err := c.measure(ctx, watchFor)
 	used.bytes -= before
 	return used, err
 }
 
-// measure waits until all activities run, and then watches the process for a time.
+// measure waits until all activities run, and then measures the process's CPU use during watchFor, and its memory at
+// the end.
 func (c *crowd) measure(ctx context.Context, watchFor time.Duration) (usage, error) {
 	select {
 	case <-c.complete:
@@ -135,7 +138,8 @@ func (c *crowd) measure(ctx context.Context, watchFor time.Duration) (usage, err
 	return usage{cores: cores, bytes: memoryInUse()}, nil
 }
 
-// Stay is the activity. It reports progress every second, if it has the plugin.
+// Stay is an activity that runs until the measurement is over. If the worker has the plugin, Stay reports progress
+// every second.
 func (c *crowd) Stay(ctx context.Context, hasPlugin bool) error {
 	if c.missing.Add(-1) == 0 {
 		close(c.complete)

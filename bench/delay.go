@@ -14,7 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// runEventDelay measures how long single events take to a subscriber.
+// runEventDelay measures how long single events take to reach a subscriber.
 func runEventDelay(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	plugin, err := newPlugin(ctx, env)
 	if err != nil {
@@ -55,7 +55,7 @@ func runEventDelay(ctx context.Context, env *harness.Env) (harness.Outcome, erro
 	return outcome, nil
 }
 
-// runEventDelayAtLoad measures how long the statuses of real workflows take to a subscriber.
+// runEventDelayAtLoad measures how long the statuses of real workflows take to reach a subscriber.
 func runEventDelayAtLoad(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	stage, err := newStage(ctx, env)
 	if err != nil {
@@ -78,7 +78,7 @@ func runEventDelayAtLoad(ctx context.Context, env *harness.Env) (harness.Outcome
 		}
 		rounds = append(rounds, round)
 	}
-	outcome := harness.LatencyP99(rounds[1:]) // the first one warms up
+	outcome := harness.LatencyP99(rounds[1:]) // the first round is the warm-up
 	outcome.Value = outcome.Ours / 1000
 	return outcome, nil
 }

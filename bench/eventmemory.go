@@ -25,7 +25,8 @@ func eventMemoryRows() []harness.Row {
 	}}
 }
 
-// comparePackedEvents runs workflows, and then fills Redis until the worker packs their events.
+// comparePackedEvents compares the memory that a workflow's events use before and after the worker packs them into a
+// compact form. The worker does that when memory runs low, so this runs the workflows and then fills Redis.
 func comparePackedEvents(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	stage, stageErr := newStage(ctx, env)
 	server, client, redisErr := env.Redis(ctx, 1)
@@ -69,7 +70,7 @@ func comparePackedEvents(ctx context.Context, env *harness.Env) (harness.Outcome
 	return harness.Ratio(harness.Bytes, sizes), nil
 }
 
-// bytesOnce waits for a condition, and returns the memory of all keys of a log.
+// bytesOnce waits until ready returns true, and then returns the memory that the keys of a workflow's event log use.
 func bytesOnce(ctx context.Context, client *redis.Client, log keys.Events, ready func() bool) (bytes float64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

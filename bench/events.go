@@ -47,15 +47,17 @@ func eventRows() []harness.Row {
 	}
 }
 
-// delivery compares how events and plain messages reach all subscribers.
+// delivery compares how fast the plugin's events and plain pub/sub messages reach all subscribers.
 type delivery struct {
 	messages int
-	interval time.Duration // between two messages; 0: none, and the sample is the time for each delivery
+	// interval is the time between two messages. If it is 0, messages are sent as fast as possible, and the only sample
+	// is the total time divided by the number of deliveries.
+	interval time.Duration
 	outcome  func([]harness.Round) harness.Outcome
 }
 
-// open starts the subscribers of a side, which report to received, and returns its publish function
-// and one that ends the subscribers.
+// open starts the subscribers of one side of the comparison, which record each message in received. It returns a
+// function that publishes one message, and a function that stops the subscribers.
 type open func(ctx context.Context, client *redis.Client, received *recorder) (publish func() error, end func(), err error)
 
 func (d delivery) run(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
@@ -124,8 +126,8 @@ func (d delivery) measure(ctx context.Context, env *harness.Env, open open) ([]t
 
 // recorder records when the subscribers receive the messages of one measurement.
 type recorder struct {
-	messages  int               // that each subscriber should receive
-	latencies [][]time.Duration // of each subscriber, which alone appends to its slice
+	messages  int               // how many messages each subscriber should receive
+	latencies [][]time.Duration // one slice per subscriber; only that subscriber appends to it
 	waiting   atomic.Int64      // subscribers that have not received all messages
 	all       chan struct{}     // closed when no subscriber is waiting
 }
@@ -172,7 +174,7 @@ func openEvents(ctx context.Context, client *redis.Client, received *recorder) (
 		}
 		receivers.Go(func() {
 			for event := range subscription.Events() {
-				if event.Kind == notifier.KindProgress { // a gap would leave the measurement waiting
+				if event.Kind == notifier.KindProgress { // gap events do not count, so lost events make the measurement time out
 					received.record(i, event.Time)
 				}
 			}

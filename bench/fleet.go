@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	fleetSize     = 3           // workers behind a queue limit
+	fleetSize     = 3           // the number of workers that share a queue limit
 	workflowQueue = "workflows" // the task queue of the workflows that call those workers
 	callActivity  = "call"      // the only activity of those workers
 )
@@ -120,7 +120,7 @@ func (f *fleets) startWorkflow(ctx context.Context, workflow any, args ...any) (
 	return f.client.ExecuteWorkflow(ctx, client.StartWorkflowOptions{TaskQueue: workflowQueue}, workflow, args...)
 }
 
-// once is a measurement that serves several rows.
+// once runs a measurement only once, and keeps the result for several rows of the table.
 type once[T any] struct {
 	measure func(context.Context, *harness.Env) (T, error)
 	done    bool
@@ -128,7 +128,8 @@ type once[T any] struct {
 	err     error
 }
 
-// row returns the Run of the row that shows one figure of the result.
+// row returns a function for harness.Row.Run. The function takes the measurement unless another row already has, and
+// calls figure to extract this row's outcome from the shared result.
 func (o *once[T]) row(figure func(T) harness.Outcome) func(context.Context, *harness.Env) (harness.Outcome, error) {
 	return func(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 		if !o.done {

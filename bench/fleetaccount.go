@@ -20,7 +20,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// fleetAccountRows measure many workers that share one account. They also log what the account costs Redis.
+// fleetAccountRows measure many workers that share one account. They also log the load that tracking the account puts
+// on Redis.
 func fleetAccountRows() []harness.Row {
 	all := &once[loadResults]{measure: measureFleetAccount}
 	return []harness.Row{
@@ -61,8 +62,8 @@ func measureFleetAccount(ctx context.Context, env *harness.Env) (loadResults, er
 	return results, nil
 }
 
-// accountFleet is workers whose callers never run out of work. Each worker has its own connections and its own copy of
-// the account, and is 2 ms from Redis. Temporal takes no part.
+// accountFleet describes simulated workers that call one provider account in a loop, without Temporal. Each worker has
+// its own Redis connections, with 2 ms of added latency, and its own copy of the account's state.
 type accountFleet struct {
 	variant              variant
 	workers, callersEach int
@@ -111,7 +112,7 @@ func (f accountFleet) measure(ctx context.Context, env *harness.Env) (loadFigure
 	return loadFigures{use: accepted / seconds / float64(f.limitPerSecond), rejected: float64(all.Rejected()) / float64(max(len(all), 1))}, nil
 }
 
-// meanOutput is the tokens of a reply, which set the latency of its call.
+// meanOutput is the mean number of tokens in a reply. The mock provider's latency is proportional to a reply's tokens.
 const meanOutput = 100
 
 func (f accountFleet) call(ctx context.Context, provider mockprovider.Client) {
@@ -128,7 +129,8 @@ func (f accountFleet) call(ctx context.Context, provider mockprovider.Client) {
 	}
 }
 
-// newDistantWorker returns the context of an activity on a new worker.
+// newDistantWorker simulates a new worker whose round trips to Redis take 2 ms longer. It returns a context that the
+// transport treats as belonging to an activity on that worker.
 func newDistantWorker(ctx context.Context, env *harness.Env, server *redistest.Server) (context.Context, error) {
 	options := server.Options()
 	options.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -152,7 +154,8 @@ func (c distantConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// scriptCost is the work of a Redis that only runs scripts.
+// scriptCost is the load on Redis during a period: the scripts run, the bytes sent and the CPU time used. The workers
+// send only scripts, so the whole load is attributed to them.
 type scriptCost struct{ scripts, bytes, cpuSeconds float64 }
 
 func scriptCostDuring(ctx context.Context, client *redis.Client, d time.Duration) (scriptCost, error) {

@@ -14,7 +14,8 @@ import (
 // fsyncPlan has few samples, because a sync of a network disk takes milliseconds.
 var fsyncPlan = harness.Plan{Slices: 10, Samples: 40}
 
-// fsyncRows repeat a config's write and a lock on a Redis with an append-only file, and measure its disk.
+// fsyncRows repeat the benchmarks of config writes and of locks on a Redis with an append-only file. A last row
+// measures how long the disk itself takes to sync.
 func fsyncRows() []harness.Row {
 	var rows []harness.Row
 	for _, policy := range []string{"always", "everysec"} {

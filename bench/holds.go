@@ -40,10 +40,11 @@ func holdRows() []harness.Row {
 	}
 }
 
-// plainEvents is the length of the history of a contender without any lock.
+// plainEvents is the number of history events that the workflow contend would have if it took no lock.
 const plainEvents = 11
 
-// compareHolds lets lines of contenders on both sides take turns. The first round is the warm-up.
+// compareHolds runs workflows that compete for one lock, alternately with RunLocked and with the semaphore workflow. It
+// compares the time to hand the lock over, and the events that locking adds to history. The first round is the warm-up.
 func compareHolds(ctx context.Context, env *harness.Env) (handovers, events harness.Outcome, _ error) {
 	stage, err := newStage(ctx, env)
 	if err != nil {
@@ -75,13 +76,13 @@ func compareHolds(ctx context.Context, env *harness.Env) (handovers, events harn
 	return harness.Latency(rounds[1:]), harness.Ratio(harness.Count, added[1:]), nil
 }
 
-// contest is one side: workflows that all want one lock.
+// contest is one side of the comparison: a set of workflows, the contenders, that compete for one lock.
 type contest struct {
 	side        side
-	addedEvents float64 // for each contender
+	addedEvents float64 // the mean number of history events that locking adds per contender
 
 	mu         sync.Mutex
-	lineFormed chan struct{} // the first holder waits for it
+	lineFormed chan struct{} // closed once the contenders have had time to queue; the first holder waits for that
 	returnedAt time.Time     // when the last holder's function returned
 	handovers  []time.Duration
 }

@@ -29,7 +29,7 @@ func latencyRows() (rows []harness.Row) {
 		key := fmt.Sprintf("latency_%dkb", kb)
 		ours := fmt.Sprintf("saving a new config of %d KB, and a workflow of 10 activities that decode it: by reference; Badger with synced writes, and ", kb)
 		var goal harness.Target
-		if kb >= 12 { // a smaller argument costs too little to save a fifth
+		if kb >= 12 { // below this size, an argument is too cheap for a reference to save 20% of the time
 			goal = harness.AtMost(0.8)
 		}
 		rows = append(rows,
@@ -41,7 +41,8 @@ func latencyRows() (rows []harness.Row) {
 	return rows
 }
 
-// latencies has one measurement, in which the plugin and all baselines take turns. It serves three rows.
+// latencies holds the samples for one config size. The plugin and the three baselines are measured once, in
+// alternation, and the rows of all three baselines share the result.
 type latencies struct {
 	configBytes int
 	rounds      [][]harness.Round // by baseline
@@ -65,7 +66,7 @@ type design struct {
 }
 
 func (l *latencies) measure(ctx context.Context, env *harness.Env) ([][]harness.Round, error) {
-	stage, err := newStage(ctx, env, redistest.WithPersistence()) // Badger syncs its writes too
+	stage, err := newStage(ctx, env, redistest.WithPersistence()) // for fairness, because Badger syncs its writes too
 	if err != nil {
 		return nil, err
 	}

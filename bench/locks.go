@@ -49,7 +49,7 @@ func lockRows() []harness.Row {
 	}
 }
 
-// locks compares a Manager with a peer on the same masters.
+// locks compares a locking.Manager with another lock library, the peer, on the same Redis servers.
 type locks struct {
 	masters int
 	server  []redistest.Option
@@ -108,7 +108,7 @@ func limitVsLock(ctx context.Context, env *harness.Env) (harness.Outcome, error)
 func newLockManager(ctx context.Context, env *harness.Env, clients ...redis.UniversalClient) (*locking.Manager, error) {
 	manager, err := locking.NewQuorum(clients, locking.Options{
 		TTL:        lockTTL,
-		Quarantine: -1, // none, because new servers have no locks to forget
+		Quarantine: -1, // grant locks immediately: new servers cannot have lost any locks in a restart
 		Logger:     slog.New(slog.DiscardHandler),
 		Registerer: prometheus.NewRegistry(),
 	})

@@ -1,6 +1,6 @@
 //go:build unix
 
-// Command bench compares this module with what users would take instead, and prints a table. See
+// Command bench compares this module with the alternatives that its users have, and prints a table. See
 // docs/benchmarks.md.
 //
 //	bench -list           the rows, with what both sides do

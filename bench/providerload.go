@@ -21,10 +21,10 @@ import (
 
 const (
 	providerConcurrency = 20
-	providerCallers     = 24 // workflows that call one after the other, and so fill all permits
+	providerCallers     = 24 // workflows that each make one call at a time; enough to keep all permits in use
 )
 
-// variant is a way to protect a provider.
+// variant names a strategy for staying within a provider's rate limits.
 type variant string
 
 // providerLoad is a provider with its task queue, workers and workflows.
@@ -47,7 +47,7 @@ type loadResults map[variant]loadFigures
 
 type loadFigures struct {
 	use, rejected float64
-	latest        time.Duration // from a 429 to a call during its Retry-After
+	latest        time.Duration // the longest time from a 429 to a call that arrived before its Retry-After had passed
 }
 
 func (r loadResults) add(v variant, f loadFigures) {
@@ -112,7 +112,8 @@ func (l *providerLoad) startCallers(ctx context.Context, f *fleets) error {
 	return nil
 }
 
-// activity reports whether the measurement continues.
+// activity makes one call to the provider. It returns false without a call once the measurement is over, which ends the
+// workflow's loop.
 func (l *providerLoad) activity(ctx context.Context, caller, number uint64) (bool, error) {
 	if l.finished.Load() {
 		return false, nil
@@ -127,7 +128,7 @@ func (l *providerLoad) activity(ctx context.Context, caller, number uint64) (boo
 	return true, nil
 }
 
-// finish ends the measurement.
+// finish makes the workflows stop calling the provider, and logs and returns the measured figures.
 func (l *providerLoad) finish(env *harness.Env) loadFigures {
 	l.finished.Store(true)
 	calls := l.provider.Calls()
@@ -140,7 +141,7 @@ func (l *providerLoad) finish(env *harness.Env) loadFigures {
 
 // callerWorkflow calls the provider again and again.
 func callerWorkflow(ctx workflow.Context, queue string, caller uint64) error {
-	// The timeout has room for the waits of an SDK's retries.
+	// The timeout is long enough for the variant that waits and retries inside the activity, as a provider's SDK does.
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{TaskQueue: queue, StartToCloseTimeout: 3 * time.Minute})
 	for number, more := 0, true; more; number++ {
 		if err := workflow.ExecuteActivity(ctx, callActivity, caller, number).Get(ctx, &more); err != nil {

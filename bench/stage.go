@@ -19,7 +19,8 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// stage is what the rows about activities run on: a Temporal server, and a plugin whose Redis has a config.
+// stage is the common setup of the benchmarks that run activities: a Temporal server, and a plugin with one config
+// saved in its Redis.
 type stage struct {
 	temporal string // host:port
 	plugin   *worker.Plugin
@@ -68,21 +69,21 @@ func pluginWith(ctx context.Context, env *harness.Env, options worker.Options) (
 	return plugin, nil
 }
 
-// side is a worker with a client and a task queue of its own.
+// side is one side of a comparison: a worker with its own client and task queue.
 type side struct {
 	client client.Client
 	queue  string
-	plugin *worker.Plugin // nil: the worker has none
+	plugin *worker.Plugin // nil if the worker runs without the plugin
 }
 
 // setup describes the worker of a side.
 type setup struct {
 	queue       string
-	plugin      *worker.Plugin // nil: it has none
-	slots       int            // for activities
+	plugin      *worker.Plugin // nil if the worker runs without the plugin
+	slots       int            // the number of activity slots
 	register    func(sdkworker.Registry)
-	compresses  bool // it compresses its requests to Temporal, which the plugin turns off
-	sdkDefaults bool // it uses the SDK's default numbers of slots and pollers
+	compresses  bool // the client gzips its requests to Temporal, a default that the plugin turns off
+	sdkDefaults bool // the worker uses the SDK's default numbers of slots and pollers
 }
 
 // start starts a worker. Unless sdkDefaults is set, it has the same pollers with and without the plugin, so that a row
@@ -117,7 +118,7 @@ func (s *stage) start(env *harness.Env, setup setup) (side, error) {
 	return side{client: c, queue: setup.queue, plugin: setup.plugin}, nil
 }
 
-// workflowID makes an id that the other side does not use.
+// workflowID prefixes id with the side's task queue, so that the workflow ids of the sides do not collide.
 func (s side) workflowID(id string) string { return s.queue + "-" + id }
 
 // start starts a workflow.

@@ -17,8 +17,8 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// The mean call has 6,600 tokens and takes 3.3 s, so all permits together use a third of the provider's bucket,
-// and six times its budget.
+// The mean call has 6,600 tokens and takes 3.3 s. With all 20 permits in use, the calls in flight take a third of the
+// provider's token bucket, and the workers would spend tokens six times as fast as the budget allows.
 const (
 	tokensPerMinute = 400_000
 	smallestCall    = 1200
@@ -26,7 +26,7 @@ const (
 	timePerToken    = 500 * time.Microsecond
 )
 
-// tokenRows measure workers in front of a provider. All variants run at the same time.
+// tokenRows measure how well workers keep to the token budget of a mock provider. All variants run at the same time.
 func tokenRows() []harness.Row {
 	all := &once[loadResults]{measure: measureTokens}
 	return []harness.Row{
@@ -56,7 +56,8 @@ func tokenRows() []harness.Row {
 	}
 }
 
-// What workers and provider know of the budget.
+// The variants of the token benchmark. The workers' budget equals the provider's, or the provider allows only half of
+// it, or the workers have no budget.
 const (
 	withBudget      variant = "budget"
 	budgetHalved    variant = "budget secretly halved"
@@ -104,7 +105,7 @@ func startDeployments(ctx context.Context, env *harness.Env) ([]deployment, erro
 	return []deployment{
 		{"one Redis", worker.Options{Redis: redisstate.Options{URL: urls[0]}}},
 		{"Cluster", worker.Options{Redis: redisstate.Options{URL: cluster.URL()}}},
-		// Masters that have just started would grant nothing during the quarantine.
+		// LockQuarantine is turned off, because lock masters otherwise grant nothing for a while after they start.
 		{"three lock masters", worker.Options{Redis: redisstate.Options{URL: urls[1]}, LockURLs: urls[2:], LockQuarantine: -1}},
 	}, nil
 }

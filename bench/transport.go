@@ -82,7 +82,7 @@ func measureProviders(ctx context.Context, env *harness.Env) (loadResults, error
 	return measureLoads(ctx, env, loads)
 }
 
-// meanCall is in tokens. Calls have from half to one and a half times as many.
+// meanCall is the mean number of input and output tokens of a call. Single calls vary from 0.5 to 1.5 times the mean.
 type meanCall struct{ input, output int }
 
 func (m meanCall) draw(random *rand.Rand) mockprovider.Request {
@@ -110,7 +110,8 @@ func (m meanCall) withRetries(ctx context.Context, provider mockprovider.Client,
 	}
 }
 
-// transportOverhead sends requests to a provider that responds in no time, so all of their time is the transport's.
+// transportOverhead measures the time that the transport adds to a request. The fake provider responds immediately, so
+// all measured time is spent in the transport.
 func transportOverhead(ctx context.Context, env *harness.Env) (harness.Outcome, error) {
 	_, client, err := env.Redis(ctx, redisstate.DefaultPoolSize)
 	if err != nil {
@@ -143,10 +144,10 @@ func transportOverhead(ctx context.Context, env *harness.Env) (harness.Outcome, 
 	return harness.Latency(rounds), nil
 }
 
-// instantProvider responds with these headers.
+// instantProvider is an http.RoundTripper that immediately responds with status 200 and these headers.
 type instantProvider http.Header
 
-// newInstantProvider returns one with Anthropic's three buckets, which never run low.
+// newInstantProvider returns a provider that sends Anthropic's headers for three rate limits, all far from exhausted.
 func newInstantProvider() instantProvider {
 	h := http.Header{}
 	for _, bucket := range []string{"requests", "input-tokens", "output-tokens"} {
@@ -161,7 +162,8 @@ func (p instantProvider) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header(p), Body: http.NoBody}, nil
 }
 
-// caller stands for an activity, and for the waits of its first requests.
+// caller is a stub that lets the transport run outside an activity. It implements accounts.Caller, and also
+// accounts.Wait, because an account's first requests may have to wait.
 type caller struct{ registry *accounts.Registry }
 
 func (c caller) Accounts() *accounts.Registry { return c.registry }

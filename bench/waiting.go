@@ -19,7 +19,7 @@ import (
 )
 
 // waitingRows measure many workers that wait for a full queue limit. A simulated worker is a lock manager with its own
-// connections, which always wants one more permit.
+// connections. It requests another permit as soon as it has been granted one.
 func waitingRows() []harness.Row {
 	large := &once[fullLimitResult]{measure: fullLimit{workers: 300, permits: 1000, work: 10 * time.Second, span: 30 * time.Second}.measure}
 	small := &once[fullLimitResult]{measure: fullLimit{workers: 30, permits: 5, work: time.Second, span: time.Minute}.measure}
@@ -46,7 +46,7 @@ func waitingRows() []harness.Row {
 	}
 }
 
-// fullLimit is the plan of a measurement.
+// fullLimit holds the parameters of a benchmark in which workers compete for a limit whose permits are all in use.
 type fullLimit struct {
 	workers, permits int
 	work             time.Duration // the mean time for which a permit is held
@@ -74,7 +74,7 @@ func (p fullLimit) measure(ctx context.Context, env *harness.Env) (result fullLi
 	}
 
 	uncontended := func() error { return withManager(managers[0], p.options()...)(ctx, "room") }
-	for range 2 { // the first time, it connects and loads the scripts
+	for range 2 { // only the second count is kept, because the first run also connects and loads the scripts
 		if result.commands.Theirs, err = commandsDuring(ctx, control, uncontended); err != nil {
 			return result, err
 		}
@@ -86,7 +86,7 @@ func (p fullLimit) measure(ctx context.Context, env *harness.Env) (result fullLi
 	for _, manager := range managers {
 		workers.Go(func() error { return p.keepAcquiring(running, manager, tally) })
 	}
-	_ = sleep(ctx, time.Until(tally.from)) // the next call fails too
+	_ = sleep(ctx, time.Until(tally.from)) // if ctx is done, the next call returns the error
 	commands, err := commandsDuring(ctx, control, func() error { return sleep(ctx, p.span) })
 	stop()
 	if err := errors.Join(err, workers.Wait()); err != nil {
@@ -104,11 +104,14 @@ func (p fullLimit) options() []locking.Option {
 	return []locking.Option{locking.ForTaskQueue(), locking.WithPlaces(p.permits), locking.WithHighestPlace(p.permits), locking.WithWait(time.Hour)}
 }
 
-// keepAcquiring is one simulated worker. Like a real one, it continues after an outage.
+// keepAcquiring simulates one worker: it acquires permits in a loop, and releases each after about p.work. Like a real
+// worker, it keeps trying if Redis is unavailable.
 func (p fullLimit) keepAcquiring(ctx context.Context, manager *locking.Manager, tally *grantTally) error {
 	for since := time.Now(); ctx.Err() == nil; {
 		lease, err := manager.Acquire(ctx, "full", p.options()...)
-		tally.addWait(time.Since(since)) // also a wait that the end of the measurement cuts short
+		// Record the wait even if Acquire failed, so that a worker that is still waiting when the measurement ends counts
+		// toward the longest wait.
+		tally.addWait(time.Since(since))
 		switch {
 		case err == nil:
 			since = time.Now()
@@ -122,7 +125,8 @@ func (p fullLimit) keepAcquiring(ctx context.Context, manager *locking.Manager, 
 	return nil
 }
 
-// grantTally adds up the grants within a span of time.
+// grantTally counts the permits granted during the measured period, and adds up how long permits were held in it. It
+// also records the longest wait.
 type grantTally struct {
 	from time.Time
 	span time.Duration
@@ -161,5 +165,5 @@ func commandsDuring(ctx context.Context, server *redis.Client, do func() error) 
 	before, errBefore := count()
 	err := do()
 	after, errAfter := count()
-	return after - before - 1, errors.Join(errBefore, err, errAfter) // without the first INFO
+	return after - before - 1, errors.Join(errBefore, err, errAfter) // the 1 is the first INFO command itself
 }

@@ -35,7 +35,7 @@ func workflowRows() []harness.Row {
 // sequence is the input of sequenceWorkflow.
 type sequence struct {
 	Activities int
-	TaskQueue  string // "": the workflow's
+	TaskQueue  string // the activities' task queue, or "" to use the workflow's
 }
 
 func sequenceWorkflow(ctx workflow.Context, s sequence) error {
@@ -140,7 +140,7 @@ func compareCachedWorkflows(ctx context.Context, env *harness.Env) (harness.Outc
 
 // bytesOfCachedWorkflow starts workflows whose activities no worker takes, and returns the memory that each adds.
 func bytesOfCachedWorkflow(ctx context.Context, s side, round, workflows int) (float64, error) {
-	runtime.GC() // pools keep their objects through one collection
+	runtime.GC() // an extra collection, because objects in a sync.Pool survive the first one
 	before := memoryInUse()
 	for i := range workflows {
 		run, err := s.start(ctx, fmt.Sprint(round, "-", i), sequenceWorkflow, sequence{Activities: 1, TaskQueue: "idle"})

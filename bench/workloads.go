@@ -27,7 +27,8 @@ import (
 const (
 	goodScore        = 1.5
 	concurrentTrials = 8
-	// maxTrial ends a workload. An activity that has not started by then counts as started at that time.
+	// maxTrial is the time limit for running one workload. An activity that has not started by then counts as started at
+	// that time.
 	maxTrial = 75 * time.Second
 )
 
@@ -77,7 +78,8 @@ func scoreWorkloads(ctx context.Context, env *harness.Env) ([]float64, error) {
 				return err
 			})
 		})
-		_ = sleep(ctx, time.Second) // so that their batches do not arrive together; the trials report an error of ctx
+		// Stagger the trials, so that their batches do not arrive together. If ctx is done, the trials return the error.
+		_ = sleep(ctx, time.Second)
 	}
 	err = trials.Wait()
 	slices.Sort(scores)
@@ -91,7 +93,7 @@ type trial struct {
 
 	mu         sync.Mutex
 	began      time.Time
-	starts     map[int]time.Duration // by the index of the task
+	starts     map[int]time.Duration // how long after began each task started, by the task's index
 	allStarted chan struct{}
 }
 
@@ -132,7 +134,7 @@ func (t *trial) run(ctx context.Context, f *fleets, redisURL string) (score floa
 	return t.Score(starts), nil
 }
 
-// startFleet starts the workers, and waits until their polls are idle.
+// startFleet starts the workers, and gives them time to start polling.
 func (t *trial) startFleet(ctx context.Context, f *fleets, redisURL string) (err error) {
 	const settling = 2 * time.Second
 	if f.client, err = f.dial(nil, nil); err != nil {
@@ -144,7 +146,7 @@ func (t *trial) startFleet(ctx context.Context, f *fleets, redisURL string) (err
 		}
 	}
 	if t.HasSickWorker {
-		// The sick worker gets a separate Redis, which stops at the end of this scope.
+		// To simulate a worker that has lost Redis, start it with a separate Redis, which stops at the end of this scope.
 		err = f.env.Scope(func(brief *harness.Env) error {
 			lost, _, err := brief.Redis(ctx, 1)
 			if err != nil {
@@ -196,7 +198,8 @@ type trialCall struct {
 	Index int
 }
 
-// workflows returns the calls of each workflow, by arrival. A batch is one workflow, unless it has holds.
+// workflows groups the tasks into workflows, in order of arrival. The tasks of a batch share one workflow, except that
+// each task with a hold gets its own.
 func (t *trial) workflows() (all [][]trialCall) {
 	for index, task := range t.Tasks {
 		continuesBatch := index > 0 && !task.IsHold && t.Tasks[index-1].Group == task.Group && t.Tasks[index-1].Arrival == task.Arrival

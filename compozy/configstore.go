@@ -26,8 +26,7 @@ type Options[T any] struct {
 	// redisstate.Store.Scan can find it; "" means none. It must not modify the config. Defaults to
 	// none, since Compozy's interface has no workflow id.
 	Workflow func(taskExecID string, config *T) string
-	// TTL is the time to live of configs and metadata, in whole milliseconds.
-	// Defaults to the store's.
+	// TTL is the time to live of configs and metadata, in whole milliseconds. Defaults to the store's TTL.
 	TTL time.Duration
 }
 

@@ -47,8 +47,8 @@
 // progress event whose data is {"stream_type": ..., "data": ...}. If an execution has the same id as a workflow, [StreamPublisher.Replay]
 // also returns that workflow's status events, which Channel(id) does not carry.
 //
-// An id with only stream events is in no list of workflows. When Redis gets full, its events are deleted along with the
-// events of successful workflows.
+// An execution that has only stream events does not appear in lists of workflows. When Redis gets full, its events are
+// deleted along with the events of successful workflows.
 //
 // Compozy's routers receive live events only if their pub/sub provider uses the client of plugin.Redis.
 //

@@ -47,11 +47,11 @@ func failed(what, id string, err error) error {
 	return fmt.Errorf("failed to %s %s: %w", what, shown(id), err)
 }
 
-// maxShown is the longest id in an error. No store accepts a longer one.
+// maxShown is the length in bytes of the longest id that error messages include. No store accepts a longer id.
 const maxShown = 1024
 
-// shown returns an id unchanged, as Compozy's errors have it, or quoted if it contains
-// control characters.
+// shown formats an id for an error message. The id normally appears unchanged, as in Compozy's errors. It is quoted if
+// it contains control characters, and replaced by its length if it is too long.
 func shown(id string) string {
 	if len(id) > maxShown {
 		return strconv.Itoa(len(id)) + " bytes long"

@@ -30,8 +30,8 @@ type LockOptions struct {
 	// Wait is how long Acquire waits for a lock that someone else holds. Defaults to 0: it tries
 	// once, as in Compozy.
 	Wait time.Duration
-	// NotAcquired, NotHeld and NotOwned are application errors that errors.Is should also match. It
-	// matches Compozy's own by message, without these fields. Defaults to none.
+	// NotAcquired, NotHeld and NotOwned are application errors that errors.Is should also match. Compozy's own errors
+	// need not be set here, because they are matched by their messages. Defaults to none.
 	NotAcquired, NotHeld, NotOwned error
 }
 
@@ -58,13 +58,13 @@ func NewLockManager[L any](leases Leases, o LockOptions) *LockManager[L] {
 	return &LockManager[L]{leases: leases, options: o}
 }
 
-// noName is the resource for the empty name, which Compozy allows.
+// noName is the resource that is locked in place of the empty name, which Compozy allows but package locking does not.
 const noName = "lock:"
 
-// Acquire acquires the lock of a resource and renews it in the background until it is released,
-// even if ctx is canceled. A ttl below 1 s counts as 1 s; 0 means the manager's TTL. With several
-// lock masters it is at most the manager's quarantine, which is its TTL unless an option sets a
-// longer one.
+// Acquire acquires the lock of a resource and renews it in the background until it is released, even if ctx is
+// canceled. A ttl below 1 s counts as 1 s; 0 means the manager's TTL. With several lock masters ttl is at most the
+// manager's quarantine, the time for which a restarted master grants no locks. The quarantine equals the manager's TTL
+// unless an option sets a longer one.
 //
 // Errors: [ErrLockNotAcquired], and the errors of [locking.Manager.Acquire], wrapped.
 func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.Duration) (L, error) {
@@ -76,7 +76,7 @@ func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.
 	if ttl > 0 {
 		ttl = max(ttl, locking.MinTTL)
 	}
-	if ttl != 0 { // the manager rejects a negative one
+	if ttl != 0 { // the manager rejects a negative ttl
 		opts = append(opts, locking.WithTTL(ttl))
 	}
 	lease, err := m.leases.Acquire(ctx, cmp.Or(resource, noName), opts...)
@@ -141,7 +141,9 @@ func (l *Lock) Lease() *locking.Lease { return l.lease }
 // error and the cause.
 func lockError(sentinel, appErr, cause error) error {
 	all := []error{sentinel}
-	if !errors.Is(cause, context.Canceled) { // a release cancels the lease's context; the caller did not cancel anything
+	// Omit context.Canceled, which only means that the lease was released. The caller could mistake it for a cancellation
+	// of its own context.
+	if !errors.Is(cause, context.Canceled) {
 		all = append(all, cause)
 	}
 	if appErr != nil {

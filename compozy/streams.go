@@ -119,7 +119,7 @@ func envelopeOf[ID ~string](execID ID, ev notifier.Event) Envelope[ID] {
 		e.Type, e.Data = s.Type, s.Data
 		return e
 	}
-	e.Data, _ = json.Marshal(ev) // the event was read from JSON
+	e.Data, _ = json.Marshal(ev) // cannot fail, because the event was decoded from JSON
 	return e
 }
 

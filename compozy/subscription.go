@@ -80,8 +80,8 @@ func (s *subscription[M, X]) listenPlain(connection *bus.Bus, name string) error
 	return s.awaitConfirmation(states)
 }
 
-// awaitConfirmation returns the first state of a subscription that is not an outage: nil, or why
-// Redis rejected it.
+// awaitConfirmation waits until Redis confirms or rejects a subscription, and returns nil or the rejection. It keeps
+// waiting through an outage, for at most subscribeTimeout.
 func (s *subscription[M, X]) awaitConfirmation(states <-chan error) error {
 	ctx, cancel := context.WithTimeout(s.ctx, subscribeTimeout)
 	defer cancel()
@@ -150,9 +150,9 @@ func payloadOf(ev notifier.Event) []byte {
 	head := WorkflowEvent{TaskID: ev.TaskID, WorkflowID: ev.WorkflowID, Event: string(ev.Kind), Status: string(ev.Status), Timestamp: ev.Time}
 	body, err := json.Marshal(struct {
 		WorkflowEvent
-		Data notifier.Event `json:"data"` // instead of the map
+		Data notifier.Event `json:"data"` // shadows the map WorkflowEvent.Data
 	}{head, ev})
-	if err != nil { // Data is JSON, or it would not have been published
+	if err != nil { // should not happen: ev.Data was valid JSON when it was published
 		return []byte("{}")
 	}
 	return body

@@ -15,9 +15,9 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// accountWaiter lets requests of the user's code wait for a provider's account. Like a wait for a lock, that uses no
-// start-to-close time and sends heartbeats. But the attempt keeps its slot, its locks and its permits, which leaves
-// the backlog in Temporal. It is safe for concurrent use.
+// accountWaiter manages an attempt while HTTP requests of the user's code wait in the Transport for a provider's rate
+// limit. As in a wait for a lock, the start-to-close timeout is suspended and heartbeats are sent. But the attempt
+// keeps its slot, locks and permits, so further activities stay in their task queue. It is safe for concurrent use.
 type accountWaiter struct {
 	waiter   *waiter
 	registry *accounts.Registry
@@ -25,16 +25,19 @@ type accountWaiter struct {
 
 	mu          sync.Mutex
 	current     *sharedWait  // nil while no request waits
-	longWaits   int          // waiting requests that have reported a forecast
+	longWaits   int          // the number of waiting requests that have reported how long they expect to wait
 	speaker     *accountWait // the request whose forecast is shown, or nil
 	shown       accounts.Forecast
 	isWaiting   bool // the last published status is WAITING
 	hasReturned bool
-	wasCanceled bool // a request got its last rejection only because the activity was canceled
+	// wasCanceled is set if the activity's cancellation ended a request's wait, and the Transport therefore returned the
+	// provider's last rejection, such as a 429, instead of retrying.
+	wasCanceled bool
 }
 
-// withAccounts returns a context whose requests a Transport limits, except in a test environment. When the activity's
-// code returns, pass its error to returned, and use the result.
+// withAccounts returns a context that makes a Transport apply rate limits to requests, except in a test environment.
+// When the activity's code returns, the caller must pass the code's error to the function returned, and use that
+// function's result as the attempt's error.
 func withAccounts(code context.Context, w *waiter) (_ context.Context, returned func(error) error) {
 	var registry *accounts.Registry
 	if w.wrongNamespace == nil && !isOfTestEnvironment(w.info.WorkflowExecution.RunID) {
@@ -47,9 +50,10 @@ func withAccounts(code context.Context, w *waiter) (_ context.Context, returned 
 	return accounts.NewContext(code, a), a.noteReturn
 }
 
-// noteReturn records that the activity's code has returned, so that requests that outlive it publish no more
-// statuses. It returns the attempt's error. If a cancellation has ended a request's wait, the code saw only the
-// provider's rejection. Returning that error would fail a workflow that was merely canceled.
+// noteReturn records that the activity's code has returned, so that requests that outlive it publish no more statuses.
+// It returns the attempt's error. If a cancellation has ended a request's wait, the code saw only the provider's
+// rejection. noteReturn then replaces err with the cancellation, because the rejection would fail a workflow that was
+// merely canceled.
 func (a *accountWaiter) noteReturn(err error) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -100,7 +104,7 @@ func (a *accountWaiter) report(w *accountWait, f accounts.Forecast) {
 	a.waiter.status.publishEvent(a.code, notifier.Event{Status: notifier.StatusWaiting, Reason: reasonProvider, Wait: wait})
 }
 
-// leave ends the wait of one request, and reports whether it was the last.
+// leave ends the wait of one request, and reports whether it was the attempt's last waiting request.
 func (a *accountWaiter) leave(w *accountWait) (wasLast bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -134,11 +138,12 @@ func (w *accountWait) Report(f accounts.Forecast) { w.of.report(w, f) }
 
 func (w *accountWait) End() {
 	if wasLast := w.of.leave(w); wasLast {
-		w.shared.end() // without the mutex, since it may send a heartbeat
+		w.shared.end() // called without accountWaiter.mu, because end may send a heartbeat
 	}
 }
 
-// sharedWait is the time in which at least one request of an attempt waits. All share its heartbeats.
+// sharedWait represents a period in which at least one request of an attempt waits. It suspends the attempt's timeout
+// and sends heartbeats on behalf of all waiting requests.
 type sharedWait struct {
 	requests                    int // accountWaiter.mu guards it
 	resumeClock, stopHeartbeats func()

@@ -13,18 +13,20 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// This file has the worker's side of canceled activities inside a hold. The hold's release (workflow_holdinside.go)
-// and new activities (workflow_holdcancels.go) wait for such activities, for cancelGrace at most.
+// An activity inside a hold can keep running after the workflow has canceled it. The hold's release
+// (workflow_holdinside.go) and the hold's new activities (workflow_holdcancels.go) wait for such an activity, for at
+// most cancelGrace. This file has the parts of that mechanism that run in the activity worker.
 
-// withCancelRequests returns a context that is canceled when the workflow has canceled the activity. The SDK learns of
-// that only from heartbeats. Call end when the code returns.
+// withCancelRequests returns a context that is canceled when the workflow has canceled the activity. The SDK alone
+// would notice the cancellation only if the activity sends heartbeats. Call end when the code returns.
 func (w *waiter) withCancelRequests(ctx context.Context) (_ context.Context, end func()) {
 	if w.watcher == nil {
 		return ctx, func() {}
 	}
 	code, cancel := context.WithCancelCause(ctx)
 	stop := w.watcher.AfterCancelRequest(&w.worker.runs, func() {
-		// After this heartbeat the SDK reports the attempt as canceled, and not as failed.
+		// Send a heartbeat first, so that the SDK learns of the cancellation and reports the attempt as canceled, not as
+		// failed.
 		const heartbeatTimeout = 3 * time.Second
 		request, stopRequest := context.WithTimeout(code, heartbeatTimeout)
 		defer stopRequest()
@@ -66,8 +68,9 @@ func mayBeInside(a activitytask.Canceled) bool {
 
 var errBehindCanceled = fmt.Errorf("%w: a canceled activity of the same hold is still running", locking.ErrNotAcquired)
 
-// waitForCanceled waits until the canceled activities in the header have closed, or their time is over. The user's
-// timeouts were not chosen for this delay, so it counts against none, like a wait for Redis.
+// waitForCanceled delays the attempt until the canceled activities of its hold, which the header lists, have closed, or
+// until their grace period is over. Like a wait for Redis, the delay counts against none of the activity's timeouts,
+// because the user did not choose them with this delay in mind.
 func (w *waiter) waitForCanceled(ctx context.Context) error {
 	if !w.holds.isInside() || w.watcher == nil {
 		return nil
@@ -90,22 +93,27 @@ func (w *waiter) waitForCanceled(ctx context.Context) error {
 	return nil
 }
 
-// waitInLastAttempt limits the wait for canceled activities if no retry would follow this attempt. Otherwise the
-// attempt could time out before its code starts, and a compensation that runs too early is better than none. Such an
-// attempt waits for a third of its time, and longer only if the server grants more.
+// waitInLastAttempt shortens the wait for canceled activities if no retry would follow this attempt. With the full
+// wait, the attempt could time out before its code starts. That code may be a compensation, which had better run too
+// early than never. Such an attempt therefore waits for a third of its timeout, and longer only if the server can
+// extend the timeout. If isOver is true, the caller must not wait any further.
 func (w *waiter) waitInLastAttempt(ctx context.Context) (isOver bool) {
 	hasTimeForRetry := w.clock.HasTimeForRetry(w.info.RetryPolicy)
 	remaining := time.Until(w.clock.Deadline())
-	spare := max(remaining-w.clock.Timeout()*2/3, remaining/4) // an attempt that is late still needs time to query the server
+	// spare is how long the attempt can afford to wait. It is at least a quarter of the remaining time, so that an
+	// attempt that has already used much of its timeout can still query the server.
+	spare := max(remaining-w.clock.Timeout()*2/3, remaining/4)
 	if (hasTimeForRetry && w.policyAllowsRetry()) || spare >= w.timeLeftForCanceled() {
 		return false
 	}
 	giveUp := time.Now().Add(spare)
-	if w.awaitClosed(ctx, spare/4) { // short waits need no request about the options
+	// Wait briefly first. If the activities close soon, the request that AcceptsUpdates sends to the server is saved.
+	if w.awaitClosed(ctx, spare/4) {
 		return true
 	}
 
-	// Without a Connection the attempt is requeued instead of extended, which does not move schedule-to-close.
+	// If the client lacks the plugin's gRPC interceptor (activitytask.Connection), the attempt is requeued instead of
+	// extended. That does not move the schedule-to-close deadline, so it helps only if there is time for a retry.
 	mayGetTime := w.clock.HasConnection() || hasTimeForRetry
 	request, cancel := context.WithDeadline(ctx, giveUp)
 	defer cancel()
@@ -134,8 +142,9 @@ func retriesTimeout(policy temporal.RetryPolicy, attempt int32) bool {
 	return hasAttemptsLeft && !slices.Contains(policy.NonRetryableErrorTypes, startToCloseTimeoutType)
 }
 
-// awaitClosed reports whether the canceled activities in the header have closed within the limit. If the attempt is
-// canceled itself, it returns false when ctx is done.
+// awaitClosed waits up to limit for the canceled activities that the header lists, and reports whether they have
+// closed. If this attempt's own activity turns out to be canceled, awaitClosed waits until ctx is done, and returns
+// false.
 func (w *waiter) awaitClosed(ctx context.Context, limit time.Duration) bool {
 	bounded, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -155,7 +164,7 @@ func (w *waiter) awaitClosed(ctx context.Context, limit time.Duration) bool {
 	return err == nil && ctx.Err() == nil
 }
 
-// timeLeftForCanceled returns how long the attempt still waits at most.
+// timeLeftForCanceled returns how much longer the attempt may wait for the canceled activities of its hold.
 func (w *waiter) timeLeftForCanceled() (left time.Duration) {
 	for _, c := range w.header.Holds.Canceled {
 		left = max(left, w.timeLeftFor(c))
@@ -163,15 +172,15 @@ func (w *waiter) timeLeftForCanceled() (left time.Duration) {
 	return left
 }
 
-// comesAfter reports whether the attempt still has to wait for an activity.
+// comesAfter reports whether the attempt still has to wait for the canceled activity a.
 func (w *waiter) comesAfter(a activitytask.Canceled) bool {
 	return mayBeInside(a) && slices.ContainsFunc(w.header.Holds.Canceled, func(c cancellation) bool {
 		return c.hasType(a.Type) && a.StartedSince(c.Since) && w.timeLeftFor(c) > 0
 	})
 }
 
-// timeLeftFor returns how much longer the attempt may wait for the activities of c. It subtracts only times of the
-// same clock, because the clocks of the server and the worker may differ.
+// timeLeftFor returns how much longer the attempt may wait for the activities of c. It never subtracts a server
+// timestamp from a worker timestamp or the reverse, because the two clocks may differ.
 func (w *waiter) timeLeftFor(c cancellation) time.Duration {
 	return min(c.Until.Sub(w.info.StartedTime), cancelGrace) - time.Since(w.requeuer.arrived)
 }

@@ -65,9 +65,9 @@ func (c *connection) eventFlags(f *pflag.FlagSet) {
 // lockURLsVariable is the variable with the URLs of the lock masters.
 const lockURLsVariable = "REDIS_LOCK_URLS"
 
-// environment returns the variables for the plugin. --redis replaces the lock masters too.
-// If there are only lock masters, the plugin gets an embedded Redis for everything else,
-// which is not used.
+// environment returns the environment variables as the plugin should see them. It hides REDIS_LOCK_URLS if --redis is
+// given, or if the command reads no locks. A plugin always needs a main Redis, so if the command reads locks and
+// REDIS_URL is not set, the plugin gets an embedded Redis as a placeholder.
 func (c *connection) environment(env lookup) lookup {
 	return func(name string) (string, bool) {
 		value, ok := env(name)
@@ -134,15 +134,14 @@ func (c *connection) usePlugin(ctx context.Context, s streams, env lookup, do pl
 	return err
 }
 
-// Errors that the plugin would report in terms of its options, which this command does not
-// have.
+// These errors replace the plugin's own, whose messages refer to Go options that a user of this command cannot set.
 var (
 	errNoRedis  = errors.New("no Redis given; set REDIS_URL (for locks REDIS_LOCK_URLS), or use --redis redis://localhost:6379")
 	errEmbedded = errors.New("embedded:// is a Redis inside the worker's process, which no other process can see; " +
 		"give the workers a Redis server, and name it by REDIS_URL or --redis")
 )
 
-// newPlugin creates the plugin, with changes of its options. It does not connect yet.
+// newPlugin creates the plugin, after applying each function in changes to its options. It does not connect yet.
 func (c *connection) newPlugin(env lookup, log *slog.Logger, changes ...func(*worker.Options)) (*worker.Plugin, error) {
 	url := c.redisURL(env)
 	switch {
@@ -157,7 +156,7 @@ func (c *connection) newPlugin(env lookup, log *slog.Logger, changes ...func(*wo
 			URL:           c.url,
 			Namespace:     c.namespace,
 			FixedTTL:      true, // reading a config here does not extend its TTL
-			SlowThreshold: -1,   // no warnings between the output if Redis is far away
+			SlowThreshold: -1,   // keeps warnings about slow commands out of the output if Redis is far away
 		},
 		Environment:       c.environment(env),
 		TemporalNamespace: c.temporalNamespace,
@@ -172,7 +171,7 @@ func (c *connection) newPlugin(env lookup, log *slog.Logger, changes ...func(*wo
 	return worker.NewPlugin(o)
 }
 
-// mainURL returns the URL of the Redis that has everything but locks, or "".
+// mainURL returns the URL of the main Redis, as opposed to the lock masters, or "" if none is configured.
 func (c *connection) mainURL(env lookup) string {
 	url, _ := env("REDIS_URL")
 	return cmp.Or(c.url, strings.TrimSpace(url))

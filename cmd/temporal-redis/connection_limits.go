@@ -28,8 +28,8 @@ func (c connection) limitsOf(ctx context.Context, plugin *worker.Plugin, env loo
 
 type listFunc = func(context.Context) ([]worker.LimitStatus, error)
 
-// readLimitReports returns what the main Redis has about limits and about the waiters of locks. Unlike
-// Plugin.Limits, it needs no lock master.
+// readLimitReports reads the state of limits, and the waiters that workers have reported for locks, from the main
+// Redis. Unlike Plugin.Limits, it needs no lock master.
 func readLimitReports(ctx context.Context, plugin *worker.Plugin, only ...limits.ID) ([]limits.Status, error) {
 	redisClient, space, err := redisAndKeys(ctx, plugin)
 	if err != nil {

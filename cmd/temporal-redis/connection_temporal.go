@@ -28,7 +28,8 @@ const fromEnvironment = "env"
 // withoutTemporal tells the user what watch and serve lack without --temporal. It fits into 80 columns.
 const withoutTemporal = "Without --temporal, terminated, panicking and orphaned workflows look healthy."
 
-// statusSource returns the source that the flags name, or nil if they name none. Call it before newPlugin: see temporalOptions.
+// statusSource returns a status source for the Temporal server that the flags select, or nil if they select none. Call
+// it before newPlugin, because a Temporal profile can change the namespace from which the Redis key prefix is derived.
 func (c *connection) statusSource(ctx context.Context, env lookup) (*view.TrackedSource, error) {
 	if c.temporalAddress == "" && c.temporalProfile == "" {
 		return nil, nil
@@ -44,9 +45,10 @@ func (c *connection) statusSource(ctx context.Context, env lookup) (*view.Tracke
 	return &view.TrackedSource{TemporalSource: worker.NewStatusSource(server, nil)}, nil
 }
 
-// temporalOptions returns the options of the Temporal client. Variables and profiles apply only if a flag asks for
-// them, so that no key from the shell goes to an address for which it was not meant. Flags override them. The namespace
-// that they name is also stored in c, since the names of the keys in Redis derive from it.
+// temporalOptions returns the options of the Temporal client. The TEMPORAL_* variables and profiles apply only if a
+// flag asks for them, so that an API key from the environment is never sent to a server for which it was not meant.
+// Flags override both. The resulting Temporal namespace is also stored in c, because the Redis key prefix is derived
+// from it.
 func (c *connection) temporalOptions(env lookup) (client.Options, error) {
 	if !c.usesTemporalProfile() {
 		return client.Options{HostPort: c.temporalAddress, Namespace: c.temporalNamespace}, nil
@@ -55,7 +57,8 @@ func (c *connection) temporalOptions(env lookup) (client.Options, error) {
 	profile, err := envconfig.LoadClientConfigProfile(envconfig.LoadClientConfigProfileOptions{
 		ConfigFileProfile: c.temporalProfile, EnvLookup: temporalEnvironment(env),
 	})
-	if syntax, ok := errors.AsType[toml.ParseError](err); ok { // its text quotes the file, which has keys
+	// Report only the line number, because a parse error quotes the file, which may contain API keys.
+	if syntax, ok := errors.AsType[toml.ParseError](err); ok {
 		return client.Options{}, fmt.Errorf("line %d of Temporal's config file is not valid TOML; correct it, or set TEMPORAL_CONFIG_FILE",
 			syntax.Position.Line)
 	}
@@ -128,7 +131,7 @@ func secretsOf(profile *envconfig.ClientConfigProfile) secrets {
 	s := secrets{profile.APIKey, strings.TrimPrefix(profile.GRPCMeta["authorization"], "Bearer ")}
 	if tls := profile.TLS; tls != nil {
 		for _, path := range []string{tls.ClientKeyPath, tls.ClientCertPath, tls.ServerCACertPath} {
-			if strings.Contains(path, "PRIVATE KEY") { // the content instead of the path
+			if strings.Contains(path, "PRIVATE KEY") { // the user has put the key itself where its path belongs
 				s = append(s, path)
 			}
 		}

@@ -14,14 +14,14 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// doctorName starts the names of what doctor creates in Redis and in Temporal.
+// doctorName is the prefix of the names of the test objects that doctor creates in Redis and in Temporal.
 const doctorName = "temporal-redis-doctor"
 
 // doctorCommand holds the flags and the findings of a run of doctor.
 type doctorCommand struct {
 	connection
 	queue    string // task queue whose workers are checked
-	speed    bool   // run a workflow
+	speed    bool   // --speed: also run test workflows
 	asJSON   bool
 	findings []finding
 	notes    []string // remarks that go to the standard error
@@ -32,7 +32,9 @@ type doctorCommand struct {
 // finding is the result of one check.
 type finding struct {
 	Status status `json:"status"`
-	Server string `json:"server"` // configs or lock-1, lock-2..., as in metrics; locks for all lock masters; or temporal
+	// Server is "configs" for the main Redis, and "lock-1", "lock-2" and so on for a lock master, as in metrics. It is
+	// "locks" for all lock masters together, and "temporal" for Temporal.
+	Server string `json:"server"`
 	Check  string `json:"check"`
 	Text   string `json:"text"`
 }
@@ -75,7 +77,8 @@ func doctor(s streams, env lookup) *cobra.Command {
 
 // run checks everything and prints the findings.
 func (d *doctorCommand) run(ctx context.Context, s streams, env lookup) error {
-	options, err := d.temporalOptions(env) // first, because a profile's namespace names the keys in Redis
+	// This comes first, because a Temporal profile can change the namespace from which the Redis key prefix is derived.
+	options, err := d.temporalOptions(env)
 	warnOfWrongPrefix(ctx, s, env, &d.connection)
 	checkRedis(ctx, d, env)
 	if err != nil {
@@ -119,7 +122,8 @@ func (d *doctorCommand) add(how status, server, check, format string, args ...an
 	d.findings = append(d.findings, finding{Status: how, Server: server, Check: check, Text: text})
 }
 
-// addUnchecked reports what a check could not look at. The masters of a Cluster share one finding.
+// addUnchecked adds a warning that subject could not be checked. It skips duplicates, so the warning appears once for a
+// Cluster and not once for each master.
 func (d *doctorCommand) addUnchecked(deployment, subject, remedy string) {
 	found := finding{
 		Status: statusWarn, Server: deployment, Check: string(redisstate.TopicUnknown), Text: "not checked: " + subject + "; " + remedy,

@@ -36,9 +36,11 @@ func checkDefaultUser(ctx context.Context, d *doctorCommand, master checkedMaste
 	}
 }
 
-// dryRunAsDefault returns, for each of replayedCalls, OK or why the ACL user "default" is not allowed to run it.
+// dryRunAsDefault runs ACL DRYRUN as the user "default" for each of replayedCalls. Each reply is "OK", or the reason
+// for the denial. checked is false if doctor could not run ACL DRYRUN.
 func dryRunAsDefault(ctx context.Context, master checkedMaster) (replies []*redis.StringCmd, checked bool) {
-	// A worker's user may not call ACL. Trying would add an entry to ACL LOG, on which operators alert.
+	// Check the permission with a script first, because the workers' Redis user is normally denied the ACL command. A
+	// denied call would add an entry to ACL LOG, which may trigger an operator's alert.
 	const mayDryRun = "return redis.acl_check_cmd('acl', 'dryrun', 'default', 'ping')"
 	if allowed, _ := master.client.Eval(ctx, mayDryRun, nil).Bool(); !allowed {
 		return nil, false

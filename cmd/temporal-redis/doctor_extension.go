@@ -24,7 +24,7 @@ import (
 const (
 	// shortTimeout is the timeout with which the test activity is scheduled.
 	shortTimeout = 2 * time.Second
-	// extendedTimeout is the timeout that it requests.
+	// extendedTimeout is the timeout that the test activity requests while it runs.
 	extendedTimeout = time.Hour
 	// timerMargin is how long after shortTimeout the attempt must still be running.
 	timerMargin = 500 * time.Millisecond
@@ -87,7 +87,7 @@ func checkExtension(ctx context.Context, d *doctorCommand, c client.Client) {
 	}
 }
 
-// extensionTest is a workflow and its activity.
+// extensionTest has the workflow and the activity that test whether a running attempt's timeouts can be extended.
 type extensionTest struct{ client client.Client }
 
 const responseSignal = "response"
@@ -119,15 +119,15 @@ func (t extensionTest) extend(ctx context.Context) error {
 	if _, timedOut := errors.AsType[*serviceerror.NotFound](err); err != nil && !timedOut && ctx.Err() == nil {
 		result.Rejection = err.Error()
 	}
-	// The attempt's context keeps the original deadline.
+	// ctx still expires at the attempt's original deadline, so the signal is sent without that deadline.
 	if err := t.client.SignalWorkflow(context.WithoutCancel(ctx), info.WorkflowExecution.ID, "", responseSignal, result); err != nil {
 		return fmt.Errorf("signal the workflow: %w", err)
 	}
 	return activity.ErrResultPending
 }
 
-// extendTimeouts sets the timeouts of an activity to extendedTimeout. Like a worker, it uses the announced successor of
-// UpdateActivityOptions if the server does not implement that.
+// extendTimeouts sets the timeouts of an activity to extendedTimeout. Like a worker, it calls UpdateActivityOptions,
+// and falls back to its announced successor, UpdateActivityExecutionOptions, if the server responds Unimplemented.
 func extendTimeouts(ctx context.Context, c client.Client, namespace, workflowID, activityID string) error {
 	options := &activitypb.ActivityOptions{
 		StartToCloseTimeout: durationpb.New(extendedTimeout), ScheduleToCloseTimeout: durationpb.New(extendedTimeout),

@@ -14,12 +14,12 @@ func lockMasterName(i int) string { return fmt.Sprintf("lock-%d", i+1) }
 
 // checkLockMasters checks the servers of REDIS_LOCK_URLS.
 func checkLockMasters(ctx context.Context, d *doctorCommand, masters []*redisstate.Conn, space keys.Space) {
-	byRunID := make(map[string]string) // the first lock master that is this server
+	byRunID := make(map[string]string) // maps a server's run_id to the first lock master that reported it
 	for i, conn := range masters {
 		name := lockMasterName(i)
 		report, _ := checkDeployment(ctx, d, name, conn, space, lockCalls)
 		for _, node := range report.Nodes {
-			if node.RunID == "" { // unknown
+			if node.RunID == "" { // the server did not report its run_id
 				continue
 			}
 			if other, twice := byRunID[node.RunID]; twice {
@@ -33,12 +33,12 @@ func checkLockMasters(ctx context.Context, d *doctorCommand, masters []*redissta
 	}
 }
 
-// checkQuarantine warns of lock masters that are in quarantine after a restart. It reports whether a majority
-// grants locks.
+// checkQuarantine warns of lock masters that are in quarantine, the period after a restart in which a master grants no
+// locks. It reports whether a majority grants locks.
 func checkQuarantine(ctx context.Context, d *doctorCommand, plugin *worker.Plugin) (grantsLocks bool) {
 	locks, err := plugin.Locks(ctx)
 	if err != nil {
-		return false // checkRedis has reported it
+		return false // checkRedis has reported the error
 	}
 	waits, err := locks.GrantsIn(ctx)
 	if err != nil {

@@ -20,11 +20,12 @@ import (
 
 const (
 	mb = 1 << 20
-	// sampledKeys is about how many keys of a master doctor measures. SCAN returns them in the order of their hashes.
+	// sampledKeys is roughly how many keys doctor measures on each master. SCAN returns keys in hash order, so the first
+	// ones are a random sample.
 	sampledKeys = 5000
 )
 
-// memoryRemedies name what helps if a kind of keys takes the most memory.
+// memoryRemedies has, for each kind of key, the advice to print if that kind uses the most memory.
 var memoryRemedies = map[keys.Kind]string{
 	keys.KindEvents:   "lower Events.Retention",
 	keys.KindConfigs:  "lower REDIS_TTL, or set REDIS_COMPRESSION=zstd",
@@ -33,7 +34,8 @@ var memoryRemedies = map[keys.Kind]string{
 	keys.KindOthers:   "give this namespace a Redis of its own",
 }
 
-// checkMemory reports how full the masters of the main Redis are, and with what.
+// checkMemory reports how full each master of the main Redis is, and which kinds of keys use the memory. fallback is
+// the memory limit to assume for a master that reports none.
 func checkMemory(ctx context.Context, d *doctorCommand, client redis.UniversalClient, report redisstate.Report, space keys.Space, fallback int64) {
 	for _, node := range report.Nodes {
 		server := serverName("configs", report, node.Address)
@@ -57,7 +59,8 @@ func checkMemory(ctx context.Context, d *doctorCommand, client redis.UniversalCl
 	err := eachMaster(ctx, client, func(ctx context.Context, master *redis.Client) {
 		server := serverName("configs", report, master.Options().Addr)
 		bytes, err := estimateMemory(ctx, master, space)
-		// This is no failure. Of the commands for the estimate, workers need only SCAN, which checkCommands tests.
+		// A failed estimate is reported as ok, because workers do not need its commands. The exception is SCAN, which
+		// checkCommands tests.
 		if err != nil {
 			d.add(statusOK, server, "keys", "not estimated: %s", rediserr.Text(err))
 		} else if len(bytes) > 0 {
@@ -72,7 +75,7 @@ func checkMemory(ctx context.Context, d *doctorCommand, client redis.UniversalCl
 func addMemory(d *doctorCommand, name string, node redisstate.NodeReport) {
 	usage := memory.Usage{Used: node.UsedMemory, Limit: node.MaxMemory}
 	switch {
-	case usage.Used == 0: // unknown
+	case usage.Used == 0: // Redis did not report its memory use
 	case usage.Limit == 0:
 		d.add(statusOK, name, "memory", "%d MB used; maxmemory is not set", usage.Used/mb)
 	case usage.Share() >= memory.DeleteFrom:
@@ -93,7 +96,7 @@ func estimateMemory(ctx context.Context, master *redis.Client, space keys.Space)
 	}
 	all := pipe.DBSize(ctx)
 	info := pipe.InfoMap(ctx, "memory")
-	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its error
+	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command's error is checked separately
 	if err := cmp.Or(names.Err(), all.Err()); err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 
 // checkShard checks the replicas and the slots of a Cluster's master.
 func checkShard(ctx context.Context, d *doctorCommand, master checkedMaster) {
-	nodes := parseClusterNodes(master.client.ClusterNodes(ctx).Val()) // none after an error
+	nodes := parseClusterNodes(master.client.ClusterNodes(ctx).Val()) // empty if the command fails
 	i := slices.IndexFunc(nodes, func(n clusterNode) bool { return n.hasFlag("myself") })
 	if i < 0 {
 		d.addUnchecked(master.deployment, "open slots and missing replicas", "that needs CLUSTER NODES (+cluster|nodes)")
@@ -21,7 +21,8 @@ func checkShard(ctx context.Context, d *doctorCommand, master checkedMaster) {
 	self := nodes[i]
 
 	// A Cluster may have no replicas on purpose, so a replica is expected only if one is listed for this master, or if
-	// some master has been replaced in a failover. The Cluster does not record whose replica that old master will become.
+	// some master has been replaced in a failover. A replaced master returns as a replica, but the Cluster does not
+	// record of which master, so every master is then expected to have one.
 	needsReplica := slices.ContainsFunc(nodes, func(n clusterNode) bool { return n.masterID == self.id || n.isReplacedMaster() })
 	checkReplicas(ctx, d, master, needsReplica)
 
@@ -38,7 +39,7 @@ type clusterNode struct {
 	id, addr string
 	flags    []string
 	masterID string   // "-" for a master
-	slots    []string // like 0-5460; an open slot is [7->-ID] on its source, and [7-<-ID] on its target
+	slots    []string // ranges like 0-5460; a migrating slot is [7->-ID] on its source, and [7-<-ID] on its target
 }
 
 func parseClusterNodes(reply string) (nodes []clusterNode) {

@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// maxSteps is the length of the workflow. Only its second half counts: a server with default settings
-	// runs about 20 steps without delay before it throttles its queues.
+	// maxSteps is the number of steps, each one activity, in the test workflow. Only the second half is measured, because
+	// a server with default settings runs about 20 steps without delay before it throttles its queues.
 	maxSteps = 60
-	// slowStep is longer than a step takes without throttling, and shorter than queuePace.
+	// slowStep is the time, besides its requests, above which a step counts as slow. It is longer than a step takes
+	// without throttling, and shorter than queuePace.
 	slowStep = 30 * time.Millisecond
 	// requestsPerStep is how many requests a worker sends sequentially for a step.
 	requestsPerStep = 3
@@ -24,9 +25,9 @@ const (
 	paceTolerance = 8 * time.Millisecond
 )
 
-// speed is one measurement.
+// speed holds the measured durations of the test workflow's steps, and of a single request to Temporal.
 type speed struct {
-	steps   []time.Duration // from one activity to the next
+	steps   []time.Duration // the times from the start of one activity to the start of the next
 	request time.Duration
 }
 
@@ -37,8 +38,9 @@ func (s speed) median() time.Duration {
 
 func (s speed) fast() bool { return s.median() <= slowStep+requestsPerStep*s.request }
 
-// waitsForQueues reports whether the steps take multiples of queuePace: two thirds of them roughly, and their median
-// closely. On a machine that is only busy, step times are irregular.
+// waitsForQueues reports whether the server's queue throttling explains the step times. Throttled steps take multiples
+// of queuePace, while steps on a machine that is merely busy are irregular. Two thirds of the steps must be within
+// paceTolerance of such a multiple, and the median within a quarter of paceTolerance.
 func (s speed) waitsForQueues() bool {
 	paced := 0
 	for _, took := range s.steps {
@@ -86,7 +88,7 @@ func measureSpeed(ctx context.Context, d *doctorCommand, c client.Client) (speed
 	}
 	measured := speed{request: time.Since(sent)}
 
-	starts, err := runSteps(ctx, d, c) // last, since stopping its worker may use up ctx
+	starts, err := runSteps(ctx, d, c) // comes last, because ctx may expire while runSteps stops its worker
 	if err != nil {
 		return speed{}, err
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// findingsTable formats findings as a table. With a width, it wraps their texts between words. With 0, each finding is
-// one line, for grep and for logs.
+// findingsTable formats findings as a table. If width is positive, it wraps their texts between words. If width is 0,
+// each finding is one line, for grep and for logs.
 func findingsTable(findings []finding, width int) string {
 	var heads [][]string
 	for _, found := range findings {

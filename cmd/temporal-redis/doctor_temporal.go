@@ -57,7 +57,8 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 	checkExtension(ctx, d, c)
 }
 
-// checkPollers warns of a server that needs more pollers than the SDK's two. No API reports its matcher.
+// checkPollers warns if the server may use Temporal's old task matcher, with which workers need more pollers than the
+// SDK's default of two. It goes by the server's version, because no API reports which matcher is in use.
 func checkPollers(d *doctorCommand, version string) {
 	const firstWithNewMatcher = 31
 	var minor int
@@ -68,7 +69,8 @@ func checkPollers(d *doctorCommand, version string) {
 	}
 }
 
-// diagnoseTemporal explains why the first request to a server has failed. gRPC keeps only the text of a TLS error.
+// diagnoseTemporal explains why the first request to a server has failed. It recognizes TLS errors by their text,
+// because gRPC does not preserve their types.
 func diagnoseTemporal(err error) (problem, remedy string) {
 	const clientCertificate = "TEMPORAL_TLS_CLIENT_CERT_PATH and TEMPORAL_TLS_CLIENT_KEY_PATH"
 	code := serviceerror.ToStatus(err).Code()

@@ -20,7 +20,8 @@ func checkTLS(ctx context.Context, d *doctorCommand, name string, client *redis.
 	conn, err := o.Dialer(ctx, o.Network, o.Addr)
 	if err == nil {
 		defer func() { _ = conn.Close() }()
-		_, err = conn.Write(nil) // returns the error of the dial, see package redisdial
+		// The dialer of package redisdial reports a failed dial only when the connection is used, so write to it.
+		_, err = conn.Write(nil)
 	}
 	if err != nil {
 		addFailedRequest(d, name, "tls", err)

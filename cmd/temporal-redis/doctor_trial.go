@@ -58,7 +58,7 @@ func try(ctx context.Context, d *doctorCommand, server, check string, part func(
 	return true
 }
 
-// cleanUp adds the error of remove to *err, unless *err is already set. It runs remove even if ctx is done.
+// cleanUp calls remove, even if ctx is done. If remove fails and *err is nil, cleanUp stores the error in *err.
 func cleanUp(ctx context.Context, err *error, remove func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
@@ -73,7 +73,7 @@ func (t *trial) config(ctx context.Context) (err error) {
 		return err
 	}
 	defer cleanUp(ctx, &err, func(ctx context.Context) error {
-		_, err := store.DeleteWorkflow(ctx, t.name) // leaves the index to expire
+		_, err := store.DeleteWorkflow(ctx, t.name) // does not delete the workflow's index, so the next line does
 		return errors.Join(err, t.configs.Del(ctx, t.space.WorkflowIndex(t.name)).Err())
 	})
 
@@ -119,8 +119,9 @@ func (t *trial) lock(ctx context.Context) error {
 	return lease.Release(ctx)
 }
 
-// permit acquires and releases a permit of a limit that was lowered from 2 to 1. The script then reads the second
-// permit, whose key it does not declare, and counts it as taken if that fails.
+// permit acquires and releases a permit of a limit that was lowered from 2 to 1. This tests whether Redis lets scripts
+// read undeclared keys: the acquire script reads the second permit's key without declaring it. If that read fails, the
+// script counts the second permit as taken, and grants nothing.
 func (t *trial) permit(ctx context.Context) error {
 	lease, err := t.locks.Acquire(ctx, t.name, locking.WithPlaces(1), locking.WithHighestPlace(2), locking.WithWait(0))
 	if errors.Is(err, locking.ErrNotAcquired) {
@@ -144,12 +145,14 @@ func (t *trial) hold(ctx context.Context) error {
 	if _, err := holds.Find(ctx, claim); err != nil {
 		return err
 	}
-	return holds.Release(ctx, claim, hold.Grant{}) // without the grant, the script deletes a key that it does not declare
+	// The empty Grant makes the release script delete a key that it does not declare, which tests that Redis allows this.
+	return holds.Release(ctx, claim, hold.Grant{})
 }
 
 func (t *trial) deleteLocks(ctx context.Context) error {
 	s, name := t.space, t.name
-	errs := []error{t.locks.Close(ctx)} // waits for the masters that a release does not wait for
+	// A release can return before all masters have responded. Close waits for the rest, before the keys are deleted.
+	errs := []error{t.locks.Close(ctx)}
 	for _, master := range t.lockMasters {
 		errs = append(errs,
 			master.Del(ctx, s.Lock(name), s.Fence(name), s.LockGrant(name), s.LockQueue(name)).Err(),
@@ -180,9 +183,10 @@ func (t *trial) event(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	private.Of(publisher).Memory.Stop() // doctor deletes no events of others
+	// Stop the publisher's memory cleanup, which could delete the events of real workflows if Redis is nearly full.
+	private.Of(publisher).Memory.Stop()
 	defer cleanUp(ctx, &err, func(ctx context.Context) error {
-		closeErr := publisher.Close(ctx) // first, since it writes the index
+		closeErr := publisher.Close(ctx) // before the deletes, because Close still writes to the index of workflows
 		log := space.Events(t.name)
 		return errors.Join(closeErr,
 			t.configs.Del(ctx, log.All()...).Err(),

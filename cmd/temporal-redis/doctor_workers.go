@@ -22,7 +22,8 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// checkQueueLimit reports the limit of the task queue, if its workers have one. checkRedis has reported errors of Redis.
+// checkQueueLimit reports the limit of the task queue, if its workers have one. It ignores Redis errors, which
+// checkRedis has already reported.
 func checkQueueLimit(ctx context.Context, d *doctorCommand, env lookup) {
 	if d.queue == "" {
 		return
@@ -159,7 +160,8 @@ type listedWorker interface {
 	GetPlugins() []*workerpb.PluginInfo
 }
 
-// pluginsOf returns, for each identity, the worst state of its running workers on a task queue.
+// pluginsOf returns, for each identity, the plugin state of its running workers on a task queue. If several workers
+// share an identity, the worst state counts.
 func pluginsOf(ctx context.Context, c client.Client, namespace, queue string) (map[string]pluginState, error) {
 	workers, err := listWorkers(ctx, c, namespace, queue)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// none is a cell without a value.
+// none is shown in a table cell that has no value.
 const none = "-"
 
 // fitted formats rows as a table, if that is at most width wide or width is 0. Otherwise each row becomes a
@@ -69,7 +69,7 @@ func warn(s streams, format string, args ...any) {
 	_ = writeText(s.err, "warning: "+fmt.Sprintf(format, args...))
 }
 
-// someOf joins names with commas. Of a long list it shows the beginning.
+// someOf joins names with commas. It shows the first 20, and counts the rest.
 func someOf(names []string) string {
 	const most = 20
 	if len(names) > most {

@@ -13,7 +13,8 @@ import (
 // countFlag is a whole number as people type it: 400000, 400_000, 400,000, 400k or 1.5M. It is always decimal.
 type countFlag int
 
-// A comma only separates thousands, and a point needs a suffix. Elsewhere, 1,5M and 400.000 mean other numbers.
+// countSyntax accepts a comma only as a thousands separator, and a decimal point only with the suffix k or M. It thus
+// rejects 1,5M and 400.000, whose meaning depends on the user's locale.
 var countSyntax = regexp.MustCompile(`^([+-]?(?:\d{1,3}(?:,\d{3})+|\d+(?:_\d+)*))(?:(\.\d+)?([kKmM]))?$`)
 
 var errNoCount = errors.New("use a whole number, such as 400000, 400,000, 400k or 1.5M")
@@ -26,7 +27,7 @@ func (f *countFlag) Set(text string) error {
 	}
 	whole := strings.NewReplacer(",", "", "_", "").Replace(parts[1])
 	exponent := map[string]string{"": "e0", "k": "e3", "m": "e6"}[strings.ToLower(parts[3])]
-	exact, _ := new(big.Rat).SetString(whole + parts[2] + exponent) // it has checked the syntax
+	exact, _ := new(big.Rat).SetString(whole + parts[2] + exponent) // cannot fail, because countSyntax has matched
 	n, err := strconv.Atoi(exact.RatString())
 	if err != nil { // a fraction, or too large
 		return errNoCount
@@ -63,7 +64,7 @@ func (f *durationFlag) Set(text string) error {
 	return nil
 }
 
-// String returns "0" for no duration, for which the help shows no default.
+// String implements pflag.Value. It returns "0" instead of "0s" for zero, so that the help text shows no default value.
 func (f *durationFlag) String() string {
 	if *f == 0 {
 		return "0"

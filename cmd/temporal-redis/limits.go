@@ -64,7 +64,8 @@ func (c *limitsCommand) run(ctx context.Context, s streams, env lookup) error {
 	})
 }
 
-// listInSteps first shows the limits that workers report, if the scan is long, and then those that the scan adds.
+// listInSteps prints the limits without making the user wait for a slow scan of Redis. If the scan takes long, it first
+// prints the limits that workers have reported, and later the additional limits that the scan finds.
 func (c *limitsCommand) listInSteps(ctx context.Context, s streams, env lookup, plugin *worker.Plugin) error {
 	ctx, watcher := watchScan(ctx)
 	preview := limits.NewPreview(plugin.Limits)
@@ -97,8 +98,9 @@ func (c *limitsCommand) listInSteps(ctx context.Context, s streams, env lookup, 
 	return c.show(ctx, s, added)
 }
 
-// addedByScan returns the limits that the first table lacks, and those with holders that it could not count because
-// their permits are above the present size of the limit.
+// addedByScan returns the limits to print after the scan. first is the list that was printed before the scan, and all
+// is the complete list. A limit is returned if first lacks it, or if the scan has found additional holders, whose
+// permit numbers are above the limit's current size.
 func addedByScan(first, all []limits.Status) []limits.Status {
 	maxHolders := make(map[limits.ID]int)
 	for _, l := range first {
@@ -176,7 +178,8 @@ func (c *limitsCommand) show(ctx context.Context, s streams, listed []worker.Lim
 	return err
 }
 
-// limitsWithProgress calls Plugin.Limits. If that scans for long, a terminal shows the progress after the label.
+// limitsWithProgress calls Plugin.Limits. If its scan of Redis takes long and standard error is a terminal, it shows
+// label and the scan's progress there.
 func limitsWithProgress(ctx context.Context, s streams, plugin *worker.Plugin, label string) (all []limits.Status, err error) {
 	ctx, watcher := watchScan(ctx)
 	err = watcher.await(ctx, s, label, func() error {

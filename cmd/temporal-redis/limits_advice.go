@@ -10,9 +10,11 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// This file has what limits set, pause, resume and reset say about a change that may not do what the operator meant.
+// This file has the warnings that limits set, pause, resume and reset print if a change may not do what the operator
+// meant.
 
-// unknownLimit describes a name that no worker uses, with the most likely mistake. listed are the namespace's limits.
+// unknownLimit returns the warning for a limit name that no worker uses, with a hint at the most likely mistake. listed
+// are the namespace's limits.
 func unknownLimit(name string, targets []worker.LimitID, listed []limits.Status, namespace string) string {
 	others := slices.DeleteFunc(slices.Clone(listed), func(l limits.Status) bool {
 		isOnlyOverridden := len(l.Workers) == 0 && l.LastSeen.IsZero()
@@ -56,7 +58,8 @@ func editDistance(from, to string) int {
 	return above[len(b)]
 }
 
-// warnOfDeepCuts warns of each value that falls to under a tenth, as it does when a "k" is missing.
+// warnOfDeepCuts warns if a change cuts the concurrency or the token budget to less than a tenth, as when the operator
+// types 400 instead of 400k.
 func warnOfDeepCuts(s streams, from limits.Values, to worker.Limit) {
 	check := func(what string, from, to int) {
 		if to > 0 && float64(to) < float64(from)/10 {
@@ -67,7 +70,8 @@ func warnOfDeepCuts(s streams, from limits.Values, to worker.Limit) {
 	check("the tokens per minute", from.TokensPerMinute, to.TokensPerMinute)
 }
 
-// followUps describes what outlasts the temporary overrides of a limit.
+// followUps returns a sentence for each earlier override that will apply again when a temporary override of the limit
+// expires.
 func followUps(l limits.Status) (lines []string) {
 	describe := func(what string, o *limits.Override) {
 		if o != nil && o.Then != nil {
@@ -80,14 +84,14 @@ func followUps(l limits.Status) (lines []string) {
 	return lines
 }
 
-// hasLongerPause reports whether a pause of the length asked had no effect, because a longer one is in force. An
-// asked of 0 means a pause without an end.
+// hasLongerPause reports whether the operator's pause had no effect, because a longer pause is in force. asked is the
+// requested duration, or 0 for an indefinite pause.
 func hasLongerPause(l limits.Status, asked time.Duration) bool {
 	return asked > 0 && l.Pause != nil && l.Pause.Until.Sub(l.Pause.At) != asked.Truncate(time.Millisecond)
 }
 
-// warnOfUnusedNamespace warns if TEMPORAL_NAMESPACE names another namespace than the command uses, and no flag or
-// variable of the command does.
+// warnOfUnusedNamespace warns if the command ignores TEMPORAL_NAMESPACE and uses a different namespace. It does not
+// warn if the user has chosen the namespace explicitly, with a flag or with REDIS_NAMESPACE.
 func (c *connection) warnOfUnusedNamespace(s streams, env lookup) {
 	named, _ := env("TEMPORAL_NAMESPACE")
 	ofKeys, _ := env("REDIS_NAMESPACE")

@@ -29,10 +29,10 @@ type changeCommand struct {
 	duration time.Duration
 	to       worker.Limit
 
-	// apply changes one limit, and returns the verb that reports it, or "" if there was nothing to change.
+	// apply changes one limit, and returns a verb for the output, such as "paused", or "" if there was nothing to change.
 	apply func(context.Context, *worker.Plugin, worker.LimitID) (string, error)
-	// nothingToUndo is set for resume and reset, which change whichever kinds have the name. It describes a limit that
-	// they leave as it is.
+	// nothingToUndo is printed after the limit's name if there was nothing to change. Only resume and reset set it. If it
+	// is set, the command applies to every kind of limit with that name, unless --kind selects one.
 	nothingToUndo string
 	// findsAccounts is set for resume, for which the name may also refer to a provider's account.
 	findsAccounts bool
@@ -255,7 +255,7 @@ func (c *changeCommand) run(ctx context.Context, s streams, env lookup) error {
 }
 
 // readCandidates returns the limits and accounts that the name stands for. If no worker uses such a limit, it adds all
-// other limits, for the advice on a typo.
+// other limits, so that the warning can suggest a similar name.
 func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugin) ([]limits.Status, error) {
 	listed, err := readLimitReports(ctx, plugin, idsOf(c.name)...)
 	if err == nil && !slices.ContainsFunc(listed, isUsedLimit) {
@@ -270,7 +270,7 @@ func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugi
 		return nil, err
 	}
 	found, err := accounts.NewAdmin(redisClient, space).Find(ctx, c.name)
-	if errors.Is(err, redisstate.ErrDenied) { // a user with a short ACL rule can still resume limits
+	if errors.Is(err, redisstate.ErrDenied) { // a Redis user who may not read accounts can still resume limits
 		return listed, nil
 	}
 	for _, account := range found {
@@ -280,7 +280,7 @@ func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugi
 }
 
 // targets returns the limits that the name stands for, among the candidates. A name that is not in use stands for both
-// kinds, so that the change applies to whichever a worker starts to use.
+// a queue limit and a limit of WithLimit, so that the change applies to whichever a worker starts to use.
 func (c *changeCommand) targets(candidates []limits.Status) ([]worker.LimitID, error) {
 	var used, ofProviders []worker.LimitID
 	for _, l := range candidates {

@@ -19,8 +19,8 @@ type limitLine struct {
 	TokensLeft       *int          `json:"tokens_left"` // null without a budget
 	Pause            *overrideLine `json:"pause"`
 	PausedReason     string        `json:"paused_reason"` // operator, backoff, budget or ""
-	PausedUntil      *time.Time    `json:"paused_until"`  // null also for a pause that lasts until a reset
-	Waiting          int           `json:"waiting"`       // with the backlog, if that is known
+	PausedUntil      *time.Time    `json:"paused_until"`  // null if not paused, or if the pause lasts until a reset
+	Waiting          int           `json:"waiting"`       // includes the task queue's backlog, if that is known
 	Backlog          *int          `json:"backlog"`
 	OldestWait       int64         `json:"oldest_wait_ms"`
 	Workers          []string      `json:"workers"`
@@ -30,7 +30,7 @@ type limitLine struct {
 	StartsPerMinute float64      `json:"starts_per_minute"`
 	Drain           *int64       `json:"drain_ms"` // null if nothing waits, or if it is unknown
 	Grows           bool         `json:"backlog_grows"`
-	LastSeen        *time.Time   `json:"last_seen"` // when the last worker was seen; null while there is one
+	LastSeen        *time.Time   `json:"last_seen"` // when the last worker was seen; null while a worker uses the limit
 	Warnings        []string     `json:"warnings,omitempty"`
 	Unlimited       []string     `json:"pollers_without_limit,omitempty"`
 	Buckets         []bucketLine `json:"buckets,omitempty"` // only for an account
@@ -46,12 +46,12 @@ type bucketLine struct {
 }
 
 type overrideLine struct {
-	Value int        `json:"value,omitempty"` // a pause has none
+	Value int        `json:"value,omitempty"` // omitted for a pause
 	By    string     `json:"by"`
 	At    time.Time  `json:"at"`
-	Until *time.Time `json:"until"` // null: until a reset
+	Until *time.Time `json:"until"` // null if the override lasts until a reset
 
-	Then *overrideLine `json:"then,omitempty"` // an earlier one that applies again afterwards
+	Then *overrideLine `json:"then,omitempty"` // an earlier override that applies again when this one expires
 }
 
 func limitLines(views []view.Limit, now time.Time) []limitLine {

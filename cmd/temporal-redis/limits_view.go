@@ -23,7 +23,8 @@ func ignoringProcesses(l *view.Limit) (names []string) {
 	return slices.Compact(names)
 }
 
-// limitTable returns a row for each limit and account, and below them what the rows have no room for. See fitted for width.
+// limitTable formats a table of limits and a table of accounts, each followed by notes with further details. A table
+// wider than width is printed as paragraphs; see fitted.
 func limitTable(all []view.Limit, width int, now time.Time) string {
 	limitRows := [][]string{{"NAME", "KIND", "STATE", "IN USE", "TOKENS", "WAITING", "RATE", "DRAIN"}}
 	accountRows := [][]string{{"ACCOUNT", "STATE", "WAITING", "DRAIN"}}
@@ -72,7 +73,8 @@ func appendNamed(lines []string, name string, notes []string) []string {
 	return append(lines, name+": "+strings.Join(notes, "; "))
 }
 
-// paragraphs returns a table, unless it has only headings, and its notes.
+// paragraphs returns up to two blocks of text: the table, if it has rows besides the headings, and the notes, if there
+// are any.
 func paragraphs(rows [][]string, notes []string, width int) (texts []string) {
 	if len(rows) > 1 {
 		texts = append(texts, fitted(rows, width))
@@ -193,7 +195,8 @@ func notesOfAccount(l *view.Limit, now time.Time) (notes []string) {
 	return notes
 }
 
-// whyRequestsWait explains a cause that is only the name of a bucket.
+// whyRequestsWait returns a note that explains why the account's requests wait. a.Cause may be just the name of one of
+// the provider's rate limits, which is then expanded into a phrase.
 func whyRequestsWait(a *limits.AccountStatus) string {
 	for _, b := range a.Buckets {
 		if b.Name == a.Cause {

@@ -24,7 +24,7 @@ import (
 type locksCommand struct {
 	connection
 	asJSON bool
-	only   []limits.ID // whose waiters to read from the reports; nil for all
+	only   []limits.ID // the locks and limits for which to read the workers' reports; nil for all
 }
 
 func locks(s streams, env lookup) *cobra.Command {
@@ -120,23 +120,25 @@ func (c *locksCommand) withInspector(ctx context.Context, s streams, env lookup,
 	})
 }
 
-// reportsTimeout bounds the wait for the workers' reports. Locks are listed also while the main Redis is unavailable.
+// reportsTimeout bounds the wait for the workers' reports. The reports are optional, so that locks can be listed even
+// while the main Redis is unavailable.
 const reportsTimeout = 3 * time.Second
 
-// maxReportAge is the duration of a scan after which the workers' reports are read again.
+// maxReportAge is how old the workers' reports may be when the scan for locks ends. After a longer scan they are read
+// again.
 const maxReportAge = 5 * time.Second
 
-// lockListing is what Redis has about locks and permits.
+// lockListing holds the data about locks and permits that the command has read from Redis.
 type lockListing struct {
 	held     []locking.Held
-	grantsIn []time.Duration // for each master, the rest of its quarantine
+	grantsIn []time.Duration // for each master, the time until it grants locks again after a restart
 	reports  []limits.Status // what the workers report; empty if that cannot be read
 }
 
-// read reads the locks, the workers' reports and the masters' quarantines. It sends its requests concurrently, because
-// each waits for a server that is unavailable.
+// read reads the locks, the workers' reports and the masters' quarantines. It sends its requests concurrently, so that
+// their timeouts do not add up if a server is unavailable.
 func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find lockFinder) (list lockListing, err error) {
-	if _, err := c.temporalOptions(env); err != nil { // for the namespace, which names the keys
+	if _, err := c.temporalOptions(env); err != nil { // sets the Temporal namespace, from which the key prefix is derived
 		return lockListing{}, err
 	}
 	err = c.withPluginForListing(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
@@ -144,7 +146,8 @@ func (c *locksCommand) read(ctx context.Context, s streams, env lookup, find loc
 		if err != nil {
 			return err
 		}
-		// A user who may only list locks still gets them.
+		// Errors in reading the reports and the quarantines are ignored, so that a Redis user who is only allowed to list
+		// locks still gets the list.
 		source := lockSource{manager: manager, reports: sync.OnceValue(func() []limits.Status { return optionalReports(ctx, plugin, c.only) })}
 		var optional sync.WaitGroup
 		optional.Go(func() { list.grantsIn, _ = manager.GrantsIn(ctx) })
@@ -173,9 +176,9 @@ func optionalReports(ctx context.Context, plugin *worker.Plugin, only []limits.I
 	return reports
 }
 
-// addReportedWaiters raises Held.Waiters to what workers report. The lock masters know only the waiters that block on
-// them at this moment. The reports also have the activities that wait behind those, or were requeued, but no waiters of
-// version 0.4.0.
+// addReportedWaiters sets Held.Waiters to the count that workers report, if that is higher. Neither count is complete.
+// The lock masters see only the waiters that are blocked in Redis at this moment. The reports also include activities
+// that are queued inside a worker or were requeued, but workers of version 0.4.0 report no waiters.
 func addReportedWaiters(held []locking.Held, reports []limits.Status) {
 	waiters := make(map[limits.ID]int)
 	for _, report := range reports {
@@ -192,7 +195,7 @@ func addReportedWaiters(held []locking.Held, reports []limits.Status) {
 	}
 }
 
-// restartNotes returns a line for each master in quarantine.
+// restartNotes returns a line for each lock master that has restarted and does not grant locks yet.
 func restartNotes(grantsIn []time.Duration) string {
 	var notes strings.Builder
 	for i, left := range grantsIn {

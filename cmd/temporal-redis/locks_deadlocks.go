@@ -16,15 +16,16 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// deadlockSearch reads what the holders of names with waiters wait for. It skips each holder that cannot matter, so a
-// full limit whose first holder can finish costs one lookup.
+// deadlockSearch collects the input for deadlock.Find. For each lock or limit that has waiters, it looks up what the
+// holders are waiting for themselves. It skips holders that cannot be part of a deadlock: if the first holder of a full
+// limit can finish, the other holders need no lookup.
 type deadlockSearch struct {
 	overrides       map[deadlock.Name]limits.Status             // the limits whose size an operator has set
 	activitiesByRun map[string]func() (familyActivities, error) // each function queries Temporal only once, because a run may have many holds
 
 	mu sync.Mutex
-	// blocksBelow has, for each held name, a permit that is known to be free or to become free. Only the permits below
-	// it can block a waiter. A lock counts as permit 0.
+	// blocksBelow maps each held lock or limit to the number of a permit that is known to be free or to become free. Only
+	// permits with lower numbers can block a waiter. A lock counts as permit 0.
 	blocksBelow map[deadlock.Name]int
 	hasWaiters  map[deadlock.Name]bool
 	holds       []deadlock.Hold
@@ -51,14 +52,15 @@ func findDeadlocks(
 	for _, h := range unread {
 		s.blocksBelow[nameOf(h)] = h.Place + 1
 		s.hasWaiters[nameOf(h)] = h.Waiters > 0
-		// A lease has no run, and so no waits: an activity that waits releases its leases when it is requeued.
+		// If an activity holds the lock, RunID is empty and the lookup finds no waits. Such a lease cannot cause a
+		// deadlock, because a waiting activity releases its leases when it is requeued.
 		s.activitiesByRun[h.RunID] = sync.OnceValues(func() (familyActivities, error) {
 			return reader.ofFamily(ctx, runs[h.RunID], h.Owner.WorkflowID)
 		})
 	}
 
-	// Redis does not count every waiter, such as an activity that still waits for the first of its two locks. So each
-	// round can find more names with waiters.
+	// Redis does not count every waiter, such as an activity that still waits for the first of its two locks. Looking up
+	// the holders can therefore reveal waiters for further locks and limits, so repeat until no more are found.
 	var firstErr error
 	for {
 		var awaited, others []locking.Held
@@ -151,7 +153,8 @@ func deadlockNotes(groups []deadlock.Group, releaseCommandFor func(name string, 
 	return notes.String()
 }
 
-// describeHold returns who holds what, and the first wait for each name.
+// describeHold returns a phrase like "order-1 holds lock a and waits for lock b". It mentions each awaited lock or
+// limit only once.
 func describeHold(h deadlock.Hold) string {
 	held := "lock " + quoted(h.Resource)
 	if h.IsLimit {
@@ -176,7 +179,7 @@ func describeHold(h deadlock.Hold) string {
 	return strings.Join(clauses, " and ")
 }
 
-// markDeadlocks gives the lines of each deadlock's holds the number of that deadlock.
+// markDeadlocks numbers the deadlocks from 1, and sets the field Deadlock in each line whose hold is part of one.
 func markDeadlocks(lines []lockLine, groups []deadlock.Group) {
 	numbers := make(map[locklist.Name]int)
 	for i, group := range groups {

@@ -14,10 +14,10 @@ import (
 // lockFinder returns the locks and permits that a command needs.
 type lockFinder func(context.Context, streams, lockSource) ([]locking.Held, error)
 
-// lockSource is what a lockFinder reads.
+// lockSource gives a lockFinder access to the lock masters and to the workers' reports.
 type lockSource struct {
 	manager *locking.Manager
-	reports func() []limits.Status // waits for the workers' reports
+	reports func() []limits.Status // returns the workers' reports, and blocks until they have been read
 }
 
 // read reads locks and permits without a scan.
@@ -46,7 +46,8 @@ func scanLocksWithPreview(ctx context.Context, s streams, source lockSource) (he
 		scanned <- err
 	}()
 
-	// A scan without progress waits for a slow master, for which a direct read would wait too.
+	// Show the preview only once the scan has made progress. Until then the scan is waiting for a slow master, and the
+	// read for the preview would wait for that master too.
 	for isLong := false; !isLong; {
 		select {
 		case err = <-scanned:
@@ -60,7 +61,8 @@ func scanLocksWithPreview(ctx context.Context, s streams, source lockSource) (he
 	return held, err
 }
 
-// showContended prints the locks and limits for which workers report waiters. It leaves errors to the scan.
+// showContended prints the locks and limits for which workers report waiters. It ignores errors, because the scan that
+// is running reports them.
 func showContended(ctx context.Context, out io.Writer, source lockSource) {
 	names := make(locklist.Names)
 	for _, report := range source.reports() {
@@ -82,7 +84,8 @@ func showContended(ctx context.Context, out io.Writer, source lockSource) {
 // permits of the name, for the error message. It scans only if a direct read finds nothing, or only a part of a large limit.
 func findByName(wanted locklist.Name) lockFinder {
 	return func(ctx context.Context, s streams, source lockSource) ([]locking.Held, error) {
-		names := locklist.Names{wanted: true, {Resource: wanted.Resource}: true} // in one read, because each waits for an unresponsive master
+		// Read all candidates at once, because each separate read would wait again for an unresponsive master.
+		names := locklist.Names{wanted: true, {Resource: wanted.Resource}: true}
 		names.AddPermitsUpTo(locklist.Name{Resource: wanted.Resource, Permit: locklist.UsualPermits})
 		names.AddPermitsUpTo(locklist.Name{Resource: wanted.Resource, Permit: locklist.UsualPermits, TaskQueue: true})
 		held, err := source.read(ctx, names)

@@ -124,8 +124,8 @@ func (c *releaseCommand) find(all []locking.Held, name string, dialog io.Writer,
 	return locking.Held{}, fmt.Errorf("%s is a limit; add --permit N", quoted(name))
 }
 
-// releaseCommandFor returns the command line that releases a lock, or a permit if that is above 0. It repeats the flags that
-// name the keys, but not --redis, which may have a password.
+// releaseCommandFor returns the command line that releases the named lock or, if permit is above 0, that permit of a
+// limit. It includes the flags that select the namespace, but not --redis, whose URL may contain a password.
 func (c *locksCommand) releaseCommandFor(name string, permit int) string {
 	var flags []string
 	if permit > 0 {
@@ -161,7 +161,9 @@ func confirm(ctx context.Context, in io.Reader, out io.Writer, question string) 
 	}
 	_, _ = fmt.Fprintf(out, "%s [y/N] ", question)
 	answers := make(chan string, 1)
-	go func() { // a read cannot be interrupted, but the process ends after an interrupt
+	// The read cannot be canceled. After Ctrl-C this goroutine stays blocked, which is harmless because the process
+	// exits.
+	go func() {
 		line, _ := bufio.NewReader(in).ReadString('\n')
 		answers <- strings.ToLower(strings.TrimSpace(line))
 	}()

@@ -30,7 +30,7 @@ type holdInspector struct {
 	timeout  time.Duration // limits the search for deadlocks
 }
 
-// holdFindings is what a holdInspector has found.
+// holdFindings is the result of holdInspector.inspect.
 type holdFindings struct {
 	runs      map[string]runState // the runs that have a hold, by run id
 	deadlocks []deadlock.Group
@@ -58,7 +58,8 @@ func (i holdInspector) inspect(ctx context.Context, held []locking.Held, reports
 	return holdFindings{runs: states, deadlocks: deadlocks, lookupErr: cmp.Or(describeErr, searchErr)}, redisErr
 }
 
-// highestHolds returns the highest permit that a workflow holds of each limit, and 0 for each such lock.
+// highestHolds returns the locks and limits on which workflows have holds. Each limit maps to the highest permit number
+// that a workflow holds, and each lock maps to 0.
 func highestHolds(held []locking.Held) map[deadlock.Name]int {
 	highest := make(map[deadlock.Name]int)
 	for _, h := range held {
@@ -89,7 +90,7 @@ func (i holdInspector) runsOf(ctx context.Context, highest map[deadlock.Name]int
 			}
 			holders, err := store.Holders(ctx, held.Resource, permits)
 			if errors.Is(err, locking.ErrUnavailable) {
-				giveUp(err) // otherwise each further name would wait for a silent server
+				giveUp(err) // otherwise each further name would wait for the unresponsive server again
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -136,7 +137,7 @@ func (i holdInspector) describeRuns(ctx context.Context, runs []history.Run) (ma
 type runState struct {
 	history.Run
 	isClosed   bool
-	runsCode   bool     // it has a workflow task that is not failing, as between two activities
+	runsCode   bool     // a workflow task is pending and has not failed, as happens between two activities
 	activities []string // the ids of the pending activities that are neither canceled nor paused
 	children   []string // the workflow ids of the children that have started and are open
 }
@@ -169,7 +170,8 @@ func describeRun(ctx context.Context, temporal workflowservice.WorkflowServiceCl
 	return state, err
 }
 
-// markClosed marks the holders whose runs have closed, and returns a line for each, since a limit has only one row.
+// markClosed sets Holder to "closed-workflow" for each hold whose run has closed. It also returns a line of text for
+// each such hold, because the table shows only one holder of each limit.
 func (f holdFindings) markClosed(held []locking.Held, releaseCommandFor func(name string, permit int) string) string {
 	var notes strings.Builder
 	for i, h := range held {

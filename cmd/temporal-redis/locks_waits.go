@@ -25,10 +25,9 @@ import (
 
 // waitReader reads which locks and limits the pending activities of workflows need. It is safe for concurrent use.
 //
-// waitReader finds out which locks and limits the activities of a run may be waiting for. It first reads the status
-// events, which show cheaply which activities do not wait. If any activity may be waiting, it also reads the plugin's
-// headers in the history. Events are not enough, because they may be off or deleted, and do not show whether an
-// activity is inside a hold.
+// It first reads the status events, which show cheaply which activities do not wait. If any activity may be waiting, it
+// also reads the plugin's headers in the history. Events are not enough, because they may be off or deleted, and do not
+// show whether an activity is inside a hold.
 type waitReader struct {
 	temporal workflowservice.WorkflowServiceClient
 	events   *notifier.Hub
@@ -43,8 +42,8 @@ func newWaitReader(temporal workflowservice.WorkflowServiceClient, events *notif
 
 // pendingActivity is an activity that has not closed.
 type pendingActivity struct {
-	waits  []deadlock.Wait // none if its code runs, or can start without a lock or limit
-	inside []headerHold    // the holds around the activity
+	waits  []deadlock.Wait // empty if the activity is running, or can start without a lock or limit
+	inside []headerHold    // the holds inside which the activity was scheduled
 }
 
 func (a pendingActivity) isInside(h locking.Held) bool {
@@ -59,9 +58,9 @@ type familyActivities struct {
 	runsCode           bool // one of these workflows is running code, and may be about to schedule an activity
 }
 
-// waitsOf returns the waits that delay the release of one of the run's holds, or none while its holder is working.
-// Temporal does not record whether a workflow waits for a child. Such a wait is assumed only if the hold has no
-// activities.
+// waitsOf returns the waits that keep the run from releasing the hold h. It returns none if an activity that the
+// release waits for can make progress. Temporal does not record whether a workflow is waiting for a child, so the
+// descendants' activities count only if the hold has no pending activities of its own.
 func (f familyActivities) waitsOf(h locking.Held) (waits []deadlock.Wait) {
 	awaited := slices.DeleteFunc(slices.Clone(f.own), func(a pendingActivity) bool { return !a.isInside(h) })
 	if len(awaited) == 0 && !f.runsCode {
@@ -76,8 +75,9 @@ func (f familyActivities) waitsOf(h locking.Held) (waits []deadlock.Wait) {
 	return waits
 }
 
-// ofFamily reads a run and its open descendants. It skips a descendant whose lookup fails, and also returns the first
-// such error. eventsID is the id under which the run publishes.
+// ofFamily returns the pending activities of a run and of its open descendants. It skips a descendant whose lookup
+// fails, and also returns the first such error. eventsID is the workflow id under which the run publishes its status
+// events.
 func (r *waitReader) ofFamily(ctx context.Context, run runState, eventsID string) (family familyActivities, err error) {
 	if family.own, err = r.ofRun(ctx, run, eventsID); err != nil {
 		return familyActivities{}, err
@@ -125,7 +125,8 @@ func (r *waitReader) ofChild(ctx context.Context, run history.Run) (runState, []
 	return child, activities, err
 }
 
-// ofRun returns a run's own activities. It reads the history backwards, until it has seen them all.
+// ofRun returns the pending activities of a run, without its descendants. It reads the history backwards until it has
+// found the event that scheduled each of them.
 func (r *waitReader) ofRun(ctx context.Context, run runState, eventsID string) (activities []pendingActivity, _ error) {
 	mayWait := r.mayWait(ctx, run, eventsID)
 	if len(mayWait) == 0 && len(run.children) == 0 { // nothing waits, so it does not matter what is inside which hold
@@ -188,8 +189,8 @@ func (r *waitReader) mayWait(ctx context.Context, run runState, eventsID string)
 	return activities
 }
 
-// callHeader is the part of the plugin's header (interceptors/header.go) that names locks, limits and holds. Histories
-// have that JSON, so it never changes.
+// callHeader is the part of the plugin's header (interceptors/header.go) that names locks, limits and holds. The JSON
+// format never changes, because it is stored in workflow histories.
 type callHeader struct {
 	Named struct {
 		Locks  []string

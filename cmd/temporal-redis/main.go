@@ -35,7 +35,7 @@ import (
 )
 
 func main() {
-	logging.Disable() // the log of the Redis client: each command reports its errors itself
+	logging.Disable() // silences go-redis, because each command reports its errors itself
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := run(ctx, os.Args[1:], streams{os.Stdout, os.Stderr}, os.LookupEnv)
 	stop()
@@ -59,13 +59,14 @@ const (
 	exitFailed = 1
 	exitUsage  = 2
 
-	// These report how the workflow of watch ended.
+	// watch exits with one of these codes if a watched workflow did not succeed.
 	exitWorkflowFailed   = 3
 	exitWorkflowTimedOut = 4
 	exitWorkflowCanceled = 5
 )
 
-// exitError is an error that has been reported already, and only sets the exit code: how a workflow or the migrator ended.
+// exitError is an error that only sets the exit code, because the user has already seen the failure. It comes from a
+// watched workflow that did not succeed, or from the migrator's process.
 type exitError interface {
 	error
 	ExitCode() int
@@ -98,7 +99,7 @@ func run(ctx context.Context, args []string, s streams, env lookup) int {
 	return exitFailed
 }
 
-// rootCommand returns the program with all commands. Each command has a file of its name.
+// rootCommand returns the program with all commands. Each command is defined in the file that is named after it.
 func rootCommand(s streams, env lookup) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "temporal-redis",
@@ -123,7 +124,7 @@ func usageText(err error) string {
 	return strings.Join(strings.Fields(text), " ")
 }
 
-// normalized returns the arguments as cobra needs them.
+// normalized rewrites "help X" as "X --help", and long flags with one dash as flags with two.
 func normalized(root *cobra.Command, given []string) (args []string) {
 	args = slices.Clone(given)
 	if len(args) > 1 && args[0] == "help" { // "help X" becomes "X --help", for which cobra rejects an unknown X
@@ -141,8 +142,8 @@ func normalized(root *cobra.Command, given []string) (args []string) {
 	return args
 }
 
-// hasFlag reports whether a command has the flag of a word such as timeout=1s. Other words may be values that
-// begin with a dash.
+// hasFlag reports whether word, such as "timeout=1s", names a flag of any command. This tells flags from values that
+// merely begin with a dash.
 func hasFlag(root *cobra.Command, word string) bool {
 	name, _, _ := strings.Cut(word, "=")
 	return slices.ContainsFunc(append(root.Commands(), root), func(c *cobra.Command) bool {

@@ -16,8 +16,9 @@ import (
 // prefixCheckTimeout bounds the reads of warnOfWrongPrefix, which only gives advice. Tests raise it.
 var prefixCheckTimeout = time.Second
 
-// warnOfWrongPrefix warns if --namespace seems to name a Temporal namespace, as that flag of the temporal CLI does. A command
-// calls it when it has found nothing, or at its start if it cannot tell.
+// warnOfWrongPrefix warns if the user seems to have passed a Temporal namespace to --namespace. That is the flag's
+// meaning in the temporal CLI, but here it is the prefix of the Redis keys. A command calls this after an empty result,
+// or at its start if it has no result to go by.
 func warnOfWrongPrefix(ctx context.Context, s streams, env lookup, c *connection) {
 	if c.namespace == "" || strings.HasPrefix(c.namespace, keys.DefaultNamespace+":") {
 		return
@@ -43,7 +44,8 @@ func hasWorkers(ctx context.Context, server redis.UniversalClient, prefix string
 	if err != nil {
 		return false
 	}
-	for _, key := range []string{space.Active(), space.Ended(), space.LimitReports()} { // on a Cluster, they have different slots
+	// Check one key at a time, because on a Cluster the keys are in different slots.
+	for _, key := range []string{space.Active(), space.Ended(), space.LimitReports()} {
 		if server.Exists(ctx, key).Val() > 0 {
 			return true
 		}

@@ -19,10 +19,10 @@ const (
 	clearLine = "\r\x1b[K"
 )
 
-// scanWatcher follows the scan of a command, which takes long in a large Redis.
+// scanWatcher tracks the progress of a command's key scan, which takes long in a large Redis.
 type scanWatcher struct{ progress locklist.Progress }
 
-// watchScan returns a context whose scan reports to the watcher.
+// watchScan returns a new watcher, and a context that makes scans report their progress to that watcher.
 func watchScan(ctx context.Context) (context.Context, *scanWatcher) {
 	w := new(scanWatcher)
 	return locklist.WithQuery(ctx, locklist.Query{Progress: &w.progress}), w
@@ -42,7 +42,7 @@ func (w *scanWatcher) await(ctx context.Context, s streams, label string, wait f
 	if err == nil || w.progress.Scanned.Load() == 0 {
 		return err
 	}
-	// The error of a scan that was cut short would call a healthy Redis unavailable.
+	// If ctx ended during the scan, replace the error, which would claim that a healthy Redis is unavailable.
 	if isPastDeadline(ctx) {
 		return fmt.Errorf("--timeout expired during the scan of Redis, after %s; raise it, or leave it out", w.scanned())
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/environ"
 )
 
-// tokenVariable is the variable with the token that protects the page.
+// tokenVariable is the variable with the token that protects the web UI.
 const tokenVariable = "TEMPORAL_REDIS_TOKEN"
 
 // checkAccess rejects flags with which other machines could read the workflows without a token and without TLS.
@@ -44,7 +44,8 @@ func (v *serveCommand) tlsConfig() (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, nil
 }
 
-// guarded returns a handler that checks the token or, without token and TLS, the name of the host.
+// guarded adds access control to handler. If a token is set, requests must have it. With neither a token nor TLS,
+// requests must have an allowed Host header.
 func (v *serveCommand) guarded(handler http.Handler, env lookup) http.Handler {
 	token, _ := env(tokenVariable)
 	switch {
@@ -63,8 +64,8 @@ func isLoopback(address string) bool {
 }
 
 // requireHost rejects requests whose host name is neither a loopback name nor one of the given names. A page on the
-// internet could otherwise point its own name at 127.0.0.1 and read the workflows. /healthz and /readyz respond to
-// all.
+// internet could otherwise point its own name at 127.0.0.1 and read the workflows. /healthz and /readyz accept any host
+// name.
 func requireHost(next http.Handler, names []string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostName(r.Host)

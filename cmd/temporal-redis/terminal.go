@@ -12,7 +12,7 @@ func isTerminal(w io.Writer) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// terminalWidth returns the width of the terminal that out is, or 0.
+// terminalWidth returns the width of out in columns, or 0 if out is not a terminal.
 func terminalWidth(out io.Writer) int {
 	file, ok := out.(*os.File)
 	if !ok {

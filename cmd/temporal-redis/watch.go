@@ -29,12 +29,13 @@ type watchCommand struct {
 	after  int64
 	all    bool
 	asJSON bool
-	only   []notifier.Status   // empty for all
+	only   []notifier.Status   // the statuses to show; empty for all
 	source *view.TrackedSource // nil without --temporal
 	limits view.LimitReader
 }
 
-// watch returns the command. Package screen has its tables; to add a column, start at internal/screen/columns.go.
+// watch returns the watch subcommand. Package screen draws its tables; to add a column, start at
+// internal/screen/columns.go.
 func watch(s streams, env lookup) *cobra.Command {
 	var w watchCommand
 	cmd := &cobra.Command{
@@ -95,7 +96,7 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err erro
 	if err != nil {
 		return err
 	}
-	plugin, err := w.newPlugin(env, slog.New(slog.DiscardHandler)) // the screen shows what happens to the connection
+	plugin, err := w.newPlugin(env, slog.New(slog.DiscardHandler)) // no log: the display itself reports outages
 	if err != nil {
 		return err
 	}
@@ -114,7 +115,9 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err erro
 
 	warnOfWrongPrefix(ctx, s, env, &w.connection)
 	show := w.display(s)
-	if w.source == nil && !show.IsTable() && isTerminal(s.err) { // a table shows this notice as its footer, and a script does not expect it
+	// Print the notice only to a terminal, because scripts do not expect it. A table already has the notice as its
+	// footer.
+	if w.source == nil && !show.IsTable() && isTerminal(s.err) {
 		_, _ = fmt.Fprintln(s.err, withoutTemporal)
 	}
 	if w.all {
@@ -160,7 +163,7 @@ func (w *watchCommand) explainOutage(ctx context.Context, plugin *worker.Plugin,
 	return err
 }
 
-// plainID matches ids that a shell takes as they are.
+// plainID matches ids that need no quoting in a shell.
 var plainID = regexp.MustCompile(`^[\w.,:/@%+=-]+$`)
 
 // completions returns ids of running workflows, to complete the command line, or none if Redis does not respond

@@ -28,7 +28,7 @@ type jsonLines struct {
 }
 
 func newJSONLines(s streams, o screen.Options) *jsonLines {
-	noTerminal := struct{ io.Writer }{s.err} // so that the screen draws no table
+	noTerminal := struct{ io.Writer }{s.err} // hides that s.err is a terminal, so that the screen draws no table
 	notices := screen.New(noTerminal, screen.Options{All: o.All, Only: o.Only, Limits: o.Limits})
 	return &jsonLines{Screen: notices, out: s.out}
 }

@@ -2,10 +2,10 @@ package main
 
 import "github.com/compozy/temporal-redis/notifier"
 
-// endings has the workflows that watch waits for, in the order of its arguments.
+// endings tracks whether and how the watched workflows have ended. ids is in the order of the command's arguments.
 type endings struct {
 	ids  []string
-	byID map[string]*notifier.Workflow // those that had an event
+	byID map[string]*notifier.Workflow // the state of each workflow for which an event has arrived
 }
 
 func (e endings) note(events []notifier.Event) {

@@ -11,13 +11,15 @@ import (
 )
 
 const (
-	// refreshEvery is how often clocks and the state of the connections are shown.
+	// refreshEvery is how often the elapsed times and the state of the connections are redrawn.
 	refreshEvery = 250 * time.Millisecond
-	// absentAfter is how long no event of a workflow comes before watch reports that it has not started.
+	// absentAfter is how long watch waits for a workflow's first event before it reports that the workflow has not
+	// started.
 	absentAfter = time.Second
-	// settleTime is how long tasks may report their end after the workflow's.
+	// settleTime is how long watch waits for further events after the workflows have ended, because a task's final event
+	// can arrive after its workflow's.
 	settleTime = 200 * time.Millisecond
-	// maxBurst is how many events wait for the display, which draws them together.
+	// maxBurst is how many events can be buffered for the display. Buffered events are drawn together.
 	maxBurst = 64
 	// minRedrawInterval is the least time between two redraws of the table after new events. A table costs as much for
 	// one new event as for thousands, because it is built from all tasks.
@@ -46,7 +48,7 @@ func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show displ
 	return w.showNews(ctx, next, hub.Outage, show, ends)
 }
 
-// showNews shows what the subscriptions report, until the workflows have ended.
+// showNews displays the events and the reports of missing workers from next, until the workflows have ended.
 func (w *watchCommand) showNews(ctx context.Context, next news, outage func() notifier.Outage, show display, ends endings) (err error) {
 	refresh := time.NewTicker(refreshEvery)
 	defer refresh.Stop()
@@ -130,14 +132,14 @@ func receiveUntil(deadline time.Time, events <-chan notifier.Event) (received []
 	}
 }
 
-// news is what the subscriptions to several workflows report, merged for the goroutine of follow.
+// news has the channels that merge the subscriptions of all watched workflows, so that one goroutine can display them.
 type news struct {
 	events  chan notifier.Event
 	workers chan workerNews
 	failed  chan error // why a subscription has ended
 }
 
-// workerNews is an answer of notifier.WatchWorkers.
+// workerNews is a result of notifier.WatchWorkers. queue is a task queue of the workflow that no worker polls, or "".
 type workerNews struct{ workflowID, queue string }
 
 // subscribe subscribes to the workflows until ctx ends.
@@ -155,7 +157,7 @@ func (w *watchCommand) subscribe(ctx context.Context, hub *notifier.Hub, opts []
 	return n, nil
 }
 
-// forward passes on the news of one workflow, until its subscription ends.
+// forward sends one workflow's events and reports of missing workers to the channels of n, until the subscription ends.
 func (n news) forward(ctx context.Context, workflowID string, sub *notifier.Subscription, queues <-chan string) {
 	for {
 		select {
@@ -181,10 +183,12 @@ func send[T any](ctx context.Context, to chan<- T, value T) {
 	}
 }
 
-// refreshAllEvery is longer than refreshEvery, since each refresh sorts all workflows.
+// refreshAllEvery is the refresh interval of watch --all. It is longer than refreshEvery, since each refresh sorts all
+// workflows.
 const refreshAllEvery = 2 * refreshEvery
 
-// followAll shows all workflows until ctx ends: in a table their summaries, and else their events.
+// followAll shows all workflows until ctx is done. A table shows a summary of each workflow; other displays print each
+// event.
 func (w *watchCommand) followAll(ctx context.Context, hub *notifier.Hub, show display) (err error) {
 	listening, stop := context.WithCancel(ctx)
 	defer stop()
@@ -215,8 +219,9 @@ func (w *watchCommand) followAll(ctx context.Context, hub *notifier.Hub, show di
 	return err
 }
 
-// failureToLoad returns why an overview has never read the workflows, or nil if watch should continue. Watch waits for the
-// end of an outage until the deadline, and without limit once the overview has loaded.
+// failureToLoad returns the error that has kept the overview from its first load of the workflows, or nil if watch
+// should continue. Before the first load, watch tolerates an outage until deadline. After the first load, it tolerates
+// any error indefinitely.
 func failureToLoad(overview *notifier.Overview, deadline time.Time) error {
 	failure := overview.Err()
 	keepsWaiting := errors.Is(failure, notifier.ErrUnavailable) && time.Now().Before(deadline)
@@ -228,7 +233,8 @@ func failureToLoad(overview *notifier.Overview, deadline time.Time) error {
 
 func (w *watchCommand) showOverview(overview *notifier.Overview, show display) error {
 	outage := overview.Outage()
-	if show.IsTable() || outage.Away { // lines need the workflows only to count the tasks that wait in an outage
+	// Line-by-line output needs the summaries only during an outage, to count the tasks that wait for Redis.
+	if show.IsTable() || outage.Away {
 		show.SetWorkflows(overview.Summaries())
 	}
 	return show.Refresh(outage, w.source.Failure())

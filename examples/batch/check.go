@@ -10,10 +10,11 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
 )
 
-// reachesAllWorkers is what the manual promises for a pause and for an override.
+// reachesAllWorkers is the documented time within which a pause or an override takes effect on all workers.
 const reachesAllWorkers = time.Second
 
-// record is what the provider saw, and when the story intervened.
+// record has the calls that the provider received, and the times at which the example sent the chat and lowered the
+// limit.
 type record struct {
 	calls             mockprovider.Calls
 	chatSent, lowered time.Time
@@ -44,7 +45,8 @@ func (r record) check(out io.Writer) error {
 	return list.Err
 }
 
-// underLowerLimit returns the calls after the override, without those whose activities may have started before it.
+// underLowerLimit returns the calls that were made under the lowered limit. It skips the first calls after the
+// override, because their activities may have started under the old limit.
 func (r record) underLowerLimit() mockprovider.Calls {
 	first := slices.IndexFunc(r.calls, func(call mockprovider.Call) bool { return call.At.Sub(r.lowered) > reachesAllWorkers })
 	if first < 0 {
@@ -53,7 +55,7 @@ func (r record) underLowerLimit() mockprovider.Calls {
 	return r.calls[min(first+limit.Concurrency, len(r.calls)):]
 }
 
-// mostInFlight returns the most calls in flight when one was accepted.
+// mostInFlight returns the highest number of concurrent calls that the provider saw when it accepted a call.
 func mostInFlight(calls mockprovider.Calls) (most int) {
 	for _, call := range calls {
 		if call.RetryAfter == 0 {
@@ -63,7 +65,7 @@ func mostInFlight(calls mockprovider.Calls) (most int) {
 	return most
 }
 
-// tokens returns the input of all accepted calls.
+// tokens returns the sum of the input tokens of all accepted calls.
 func (r record) tokens() (sum int) {
 	for _, call := range r.calls {
 		if call.RetryAfter == 0 {

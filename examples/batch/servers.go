@@ -23,7 +23,7 @@ const (
 	stopTimeout = 2 * time.Second
 )
 
-// account is what the provider allows. The workers learn it from the responses.
+// account has the mock provider's rate limits. The workers learn them from the responses.
 var account = mockprovider.Account{Rules: mockprovider.Anthropic, Requests: 1000, Tokens: 120_000, Output: 40_000, PerToken: 3 * time.Millisecond}
 
 // serverSettings make Temporal keep a strict order by priority.
@@ -38,10 +38,10 @@ type servers struct {
 	redisURL string
 	provider *mockprovider.Provider
 	temporal client.Client // the client of the last worker
-	stops    []func()      // in the order of the starts
+	stops    []func()      // cleanup functions, which stop calls in reverse order
 }
 
-// start starts them all. Call stop even if it fails.
+// start starts the servers and the workers. Call stop even if it fails.
 func (s *servers) start(ctx context.Context) error {
 	dir, err := os.MkdirTemp("", "batch-")
 	if err != nil {
@@ -85,7 +85,7 @@ func (s *servers) startWorker(ctx context.Context, temporalAddress string) error
 	if err != nil {
 		return err
 	}
-	s.onStop(func() { _ = plugin.Close(context.WithoutCancel(ctx)) }) // the process ends
+	s.onStop(func() { _ = plugin.Close(context.WithoutCancel(ctx)) }) // the process is exiting, so the error does not matter
 	s.temporal, err = client.DialContext(ctx, client.Options{
 		HostPort: temporalAddress, Plugins: []client.Plugin{plugin}, Logger: sdklog.NewStructuredLogger(quiet),
 	})

@@ -22,7 +22,7 @@ const (
 	output       = 200 // tokens of each call
 	chatPrompt   = "chat"
 	lowerLimit   = 2
-	storyTimeout = 4 * time.Minute // it takes 40 s
+	storyTimeout = 4 * time.Minute // a normal run takes 40 s
 )
 
 // run plays the story and checks it. cli is the path of temporal-redis.
@@ -41,13 +41,13 @@ func run(ctx context.Context, cli string, out io.Writer) error {
 	return seen.check(out)
 }
 
-// story is what happens to the batch.
+// story is the example's scenario. It starts the batch, and then sends a chat, causes a 429 and lowers the limit.
 type story struct {
 	servers
 	cli   string
 	out   io.Writer
 	began time.Time
-	shown mockprovider.Calls // the calls that it has printed
+	shown mockprovider.Calls // the calls that have been printed
 }
 
 func (s *story) play(ctx context.Context) (seen record, err error) {

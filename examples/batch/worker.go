@@ -13,12 +13,13 @@ import (
 	provider "github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
 )
 
-// This file is what a program of yours needs. The others start servers, play the story and check it.
+// This file has the code that your own program would need. The other files start servers, run the scenario and check
+// it.
 
 // queue is the task queue of the model calls, and so the name of their limit.
 const queue = "anthropic"
 
-// limit applies to all workers together. Each has it in temporalredis.Options.QueueLimits.
+// limit applies to all workers together. Each worker sets it in temporalredis.Options.QueueLimits.
 var limit = temporalredis.Limit{Concurrency: 6}
 
 // Priorities of Temporal: 1 comes first.
@@ -40,7 +41,8 @@ func Prompts(ctx workflow.Context, requests []provider.Request, priority int) er
 		Priority:            temporal.Priority{PriorityKey: priority},
 		StartToCloseTimeout: time.Minute,
 		RetryPolicy:         &temporal.RetryPolicy{MaximumAttempts: 1}, // to show that a 429 uses no attempt
-		// No schedule-to-start or schedule-to-close timeout: they run in the backlog, and Temporal never retries them.
+		// Set no schedule-to-start or schedule-to-close timeout. Both keep counting while a task is queued, and if one
+		// expires, the activity fails without a retry.
 	})
 	var model *Model
 	var calls []workflow.Future
@@ -55,7 +57,7 @@ func Prompts(ctx workflow.Context, requests []provider.Request, priority int) er
 	return nil
 }
 
-// Model has the activity.
+// Model implements the activity Generate.
 type Model struct{ client provider.Client }
 
 // Generate calls the provider. It passes ctx on, so that the transport knows the activity.

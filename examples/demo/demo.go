@@ -26,7 +26,7 @@ const workers = 2
 type demo struct {
 	runner.Stack
 	order      string // the id of the workflow
-	page       string // its URL
+	page       string // the URL of the workflow in the web UI
 	log        string // the file with the log of both workers
 	killsRedis bool
 }
@@ -86,7 +86,7 @@ func (d *demo) terminateOrder() {
 const (
 	// outageAfter is how long the second charge has run when Redis is killed.
 	outageAfter = time.Second
-	// outageTime is longer than the rest of that charge, so the third one has to wait for Redis.
+	// outageTime is how long Redis stays down. It outlasts the second charge, so the third charge has to wait for Redis.
 	outageTime = 6 * time.Second
 	// refreshEvery is how often the elapsed times are redrawn.
 	refreshEvery = 250 * time.Millisecond
@@ -143,7 +143,7 @@ func (d *demo) follow(ctx context.Context, out io.Writer) (*seen, error) {
 	return nil, err
 }
 
-// killRedis kills the demo's Redis, and starts it again later. Its data is on disk.
+// killRedis kills the demo's Redis, and starts it again later. The data survives, because this Redis persists it.
 func (d *demo) killRedis(ctx context.Context) error {
 	runner.Wait(ctx, outageAfter)
 	d.Redis.Kill()

@@ -7,11 +7,11 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// seen is what the demo learned from the events.
+// seen holds the observations that the demo collects from status events for its final checks.
 type seen struct {
 	began, paused map[string]bool // tasks whose code ran, and those that waited for Redis
-	delays        []time.Duration // from an event to the screen, before the outage
-	outage        time.Duration   // how long this process could not reach Redis either
+	delays        []time.Duration // how long each event before the outage took to reach the screen
+	outage        time.Duration   // how long this process could not reach Redis
 	outageIsDue   bool            // killRedis has started
 }
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// work is what the workers logged.
+// work summarizes the charges in the workers' log.
 type work struct {
 	started, maxConcurrent int
 	rising                 bool // each fencing token was higher than the one before

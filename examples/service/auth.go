@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// parseKeys returns the secret key of each tenant. A name with a slash could match the workflow ids of another tenant.
+// parseKeys returns the secret key of each tenant. It rejects a tenant name with a slash, which could match the
+// workflow ids of another tenant.
 func parseKeys(list string) (map[string]string, error) {
 	keys := make(map[string]string)
 	for pair := range strings.SplitSeq(list, ",") {

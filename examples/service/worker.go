@@ -50,8 +50,9 @@ type document struct {
 	Paragraphs []string `json:"paragraphs"`
 }
 
-// lockName hashes the document's name, because the names of locks appear in Redis' keys, events and errors, unencrypted.
-// A hash can still confirm a guess, so use the document's id if you have one.
+// lockName hashes the document's name, because the names of locks appear in Redis' keys, events and errors,
+// unencrypted. Someone who guesses a name can still verify it against the hash, so use the document's id if you have
+// one.
 func (d document) lockName(tenant string) string {
 	return fmt.Sprintf("document/%s/%.16x", tenant, sha256.Sum256([]byte(tenant+"/"+d.Name)))
 }
@@ -93,7 +94,7 @@ func (l *llm) Summarize(ctx context.Context, paragraph string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	body, _ := json.Marshal(map[string]any{"instructions": instructions, "input": paragraph}) // strings cannot fail
+	body, _ := json.Marshal(map[string]any{"instructions": instructions, "input": paragraph}) // encoding strings cannot fail
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, l.url, bytes.NewReader(body))
 	if err != nil {
 		return "", err

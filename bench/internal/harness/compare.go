@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// Op is one operation of a side. n counts the side's operations from 0, over the warm-up and all
-// rounds.
+// Op is the operation that is timed for one side of a comparison. n numbers the side's calls from 0, and keeps counting
+// through the warm-up and all rounds.
 type Op func(ctx context.Context, n int) error
 
-// Plan divides a comparison into rounds and slices.
+// Plan divides a comparison into rounds, and each round into slices. A slice is a turn in which only one side runs.
 type Plan struct {
 	// Slices is the number of slices of each side in a round.
 	Slices int
@@ -24,10 +24,10 @@ type Plan struct {
 	TheirBatch int
 }
 
-// Operations is the number of operations that a side with batches of 1 runs in all.
+// Operations returns how many operations a side runs in the warm-up and all rounds together, if its batch size is 1.
 func (p Plan) Operations(env *Env) int { return (env.Rounds() + 1) * p.PerRound(env) }
 
-// PerRound is the number of operations that a side with batches of 1 runs in a round.
+// PerRound returns how many operations a side runs in one round, if its batch size is 1.
 func (p Plan) PerRound(env *Env) int { return env.Size(p.Slices, 2) * env.Size(p.Samples, 4) }
 
 // Round holds the samples of both sides in one round: durations of operations, or means of batches.
@@ -43,7 +43,8 @@ func (p Plan) Compare(ctx context.Context, env *Env, ours, theirs Op) ([]Round, 
 	return rounds[0], nil
 }
 
-// CompareAll is Compare with several baselines. It returns the rounds of each, all with the same samples of our side.
+// CompareAll is like Compare, with several baselines. It returns one list of rounds for each baseline. Our side is
+// measured only once, so all lists have the same samples in Round.Ours.
 func (p Plan) CompareAll(ctx context.Context, env *Env, ours Op, baselines ...Op) ([][]Round, error) {
 	sides := []*side{{op: ours, batch: env.Size(max(p.Batch, 1), 2)}}
 	for _, op := range baselines {
@@ -75,7 +76,7 @@ func (p Plan) CompareAll(ctx context.Context, env *Env, ours Op, baselines ...Op
 type side struct {
 	op      Op
 	batch   int
-	next    int // n of the next operation
+	next    int // the argument n for the next call of op
 	samples []time.Duration
 }
 

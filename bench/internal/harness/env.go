@@ -23,14 +23,14 @@ type Env struct {
 	key      string
 	rounds   int
 	quick    bool
-	log      io.Writer // nil: none
+	log      io.Writer // if nil, Logf prints nothing
 	cleanups []func() error
 }
 
 // Rounds is the number of rounds to measure.
 func (e *Env) Rounds() int { return e.Size(e.rounds, 2) }
 
-// Size returns quick in a quick run, and full in any other.
+// Size returns full, or the smaller of full and quick if Options.Quick is set.
 func (e *Env) Size(full, quick int) int {
 	if e.quick {
 		return min(full, quick)
@@ -52,7 +52,8 @@ func (e *Env) Logf(format string, args ...any) {
 	}
 }
 
-// Cleanup registers f to be called when the environment closes, the last one first.
+// Cleanup registers f to be called when the environment closes. The functions are called in reverse order of
+// registration.
 func (e *Env) Cleanup(f func() error) { e.cleanups = append(e.cleanups, f) }
 
 // OnClose is Cleanup for a function that cannot fail.

@@ -12,7 +12,7 @@ func Latency(rounds []Round) Outcome { return compare(rounds, Microseconds, quan
 // LatencyP99 compares the 99th percentiles.
 func LatencyP99(rounds []Round) Outcome { return compare(rounds, Microseconds, quantile(0.99)) }
 
-// LatencyMean compares the means, which rare long waits change too.
+// LatencyMean compares the means. Unlike a median, a mean reflects rare long waits.
 func LatencyMean(rounds []Round) Outcome { return compare(rounds, Microseconds, mean) }
 
 // Throughput compares the operations per second of one caller.
@@ -20,7 +20,8 @@ func Throughput(rounds []Round) Outcome {
 	return compare(rounds, PerSecond, func(samples []time.Duration) float64 { return 1e6 / mean(samples) })
 }
 
-// compare measures both sides of each round, in microseconds unless unit says otherwise.
+// compare reduces each side's samples in each round to one number with measure, and returns the ratio of the sides.
+// unit is the unit of the numbers that measure returns.
 func compare(rounds []Round, unit string, measure func([]time.Duration) float64) Outcome {
 	var pairs []Pair
 	for _, r := range rounds {
@@ -39,7 +40,7 @@ func mean(samples []time.Duration) float64 {
 	return micros(sum) / float64(len(samples))
 }
 
-// quantile measures the smallest sample such that at least the fraction q is not larger.
+// quantile returns a function that computes the q-quantile of samples in microseconds, by the nearest-rank method.
 func quantile(q float64) func([]time.Duration) float64 {
 	return func(samples []time.Duration) float64 {
 		sorted := slices.Sorted(slices.Values(samples))
@@ -55,7 +56,8 @@ func Ratio(unit string, pairs []Pair) Outcome {
 	return summarize(unit, pairs, func(p Pair) float64 { return p.Ours / p.Theirs })
 }
 
-// OursOnly is the outcome whose value is our number itself, with theirs beside it.
+// OursOnly returns an outcome whose value is our side's number instead of a ratio. The other side's number is only
+// displayed.
 func OursOnly(unit string, pairs []Pair) Outcome {
 	return summarize(unit, pairs, func(p Pair) float64 { return p.Ours })
 }

@@ -12,7 +12,7 @@ type Row struct {
 	Key string
 	// How says what both sides do: "ours, against theirs".
 	How string
-	// Target is the limit that the value should keep. Missing it fails nothing.
+	// Target is the bound that the row's value should meet. A miss is marked in the table, but is not an error.
 	Target Target
 	// Run measures the row. The harness closes env afterwards.
 	Run func(ctx context.Context, env *Env) (Outcome, error)
@@ -24,10 +24,10 @@ type Target struct {
 	value    float64
 }
 
-// AtMost is the target that values up to v meet.
+// AtMost returns a target that is met by values of v or less.
 func AtMost(v float64) Target { return Target{"≤", v} }
 
-// AtLeast is the target that values from v on meet.
+// AtLeast returns a target that is met by values of v or more.
 func AtLeast(v float64) Target { return Target{"≥", v} }
 
 // Met reports whether v meets the target.
@@ -68,7 +68,7 @@ const (
 	Count        = "count"
 )
 
-// format returns a figure of a side with three digits.
+// format formats a measured value with its unit, to about three significant digits.
 func format(v float64, unit string) string {
 	switch {
 	case unit == Part:

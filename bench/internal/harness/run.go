@@ -92,7 +92,7 @@ type result struct {
 	How    string  `json:"how"`
 }
 
-// merge replaces the entries of results in a file and keeps all others.
+// merge writes results to the JSON file at path. It keeps the file's entries for rows that are not in results.
 func merge(path string, results map[string]result) error {
 	if path == "" {
 		return nil

@@ -7,11 +7,12 @@ import (
 	"time"
 )
 
-// Score compares the times at which the tasks have started with the times from IdealStarts. It is the ratio of the mean
-// waits of the group for which that ratio is highest, so 1 is ideal.
+// Score compares the tasks' actual start times with the times from IdealStarts. For each group of tasks, it divides the
+// actual mean wait by the ideal mean wait. It returns the highest of these ratios, so 1 is ideal.
 //
-// Both means get the longest duration and a second added. No scheduler interrupts an activity, so it is chance whether
-// a task arrives just before or just after a long one has started.
+// To reduce the effect of chance, the duration of the longest task plus one second is added to both means. No scheduler
+// interrupts an activity, so a task's wait depends on whether it happens to arrive just before or just after a long
+// task starts.
 func (w *Workload) Score(starts []time.Duration) (worst float64) {
 	longest := slices.MaxFunc(w.Tasks, func(a, b Task) int { return cmp.Compare(a.Duration, b.Duration) })
 	slack := longest.Duration + time.Second
@@ -55,11 +56,12 @@ func (w *Workload) IdealStarts() []time.Duration {
 	return starts
 }
 
-// step is about what Temporal needs to report one activity and dispatch the next, with or without the plugin.
+// step is roughly the time that Temporal needs to report one activity and dispatch the next, with or without the
+// plugin.
 const step = 30 * time.Millisecond
 
-// occupies returns how long the task keeps others from its permits. A hold has two more activities, and a workflow task
-// before each of them.
+// occupies returns how long the task keeps its lock or permit, including Temporal's overhead. A hold adds four steps:
+// the activities that acquire and release it, and a workflow task before each of them.
 func (t Task) occupies() time.Duration {
 	if t.IsHold {
 		return t.Duration + 5*step

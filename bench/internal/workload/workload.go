@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// Workload is a fleet and its activities.
+// Workload describes a set of workers and the activities that they have to run.
 type Workload struct {
 	Workers       int
-	QueueLimit    int  // 0: none
-	HasSickWorker bool // a further worker polls Temporal, but has lost Redis
+	QueueLimit    int  // 0 if the task queue has no limit
+	HasSickWorker bool // one additional worker polls Temporal, but cannot reach Redis
 	Tasks         []Task
 }
 
@@ -25,10 +25,11 @@ type Task struct {
 	Duration time.Duration
 	Priority int
 	Needs    Name
-	IsHold   bool // its workflow holds the name around the activity
+	IsHold   bool // the workflow acquires Needs with RunLocked or RunLimited
 }
 
-// Name is a lock, if it has one permit, or a limit. The zero value is none.
+// Name identifies a lock if Permits is 1, and a limit if Permits is higher. The zero value means that a task needs
+// neither.
 type Name struct {
 	Name    string
 	Permits int
@@ -42,7 +43,7 @@ var (
 const (
 	defaultPriority = 3
 	maxBatch        = 80
-	maxHolds        = 10 // in one batch, because each hold takes a workflow and three activities
+	maxHolds        = 10 // the largest batch that may use holds; each hold costs a workflow and three activities
 )
 
 // Generate returns a workload with two batches, a stream of single activities, and in half of the cases an urgent stream.

@@ -1,4 +1,4 @@
-// Package runner has what the commands share that run an example and check it. It is not meant to be copied.
+// Package runner has helpers for the commands that run and check the examples. The package is not meant to be copied.
 package runner
 
 import (
@@ -24,7 +24,7 @@ const (
 
 // Main calls run with a context that Ctrl-C cancels, and exits with the code that run returns.
 func Main(run func(context.Context) int) {
-	logging.Disable() // go-redis would write into the table
+	logging.Disable() // log lines of go-redis would garble the table on the terminal
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second Ctrl-C exits immediately
 	os.Exit(run(ctx))

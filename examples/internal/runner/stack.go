@@ -26,14 +26,14 @@ const (
 	connectTimeout = 10 * time.Second
 )
 
-var quiet = slog.New(slog.DiscardHandler) // a log would disturb the table
+var quiet = slog.New(slog.DiscardHandler) // log lines would garble the table on the terminal
 
 // Stack has Redis, Temporal, the web UI, and the connections with which this process watches an example.
 type Stack struct {
 	RedisURL, TemporalAddress string // if one is empty, Start starts that server
 
-	Dir      string            // temporary
-	Redis    *redistest.Server // nil if Redis is the user's
+	Dir      string            // a temporary directory, which Stop removes
+	Redis    *redistest.Server // nil if the caller has set RedisURL
 	Temporal client.Client
 	Plugin   *temporalredis.Plugin
 	Hub      *notifier.Hub

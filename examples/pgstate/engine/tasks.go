@@ -16,17 +16,19 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Task is a task of the YAML file. Once it is normalized, it is the config of an activity.
+// Task is a task of the YAML file. Once it is normalized, with its defaults applied and its prompt rendered, it is the
+// config of an activity.
 type Task struct {
 	ID       string
 	Needs    []string
 	Prompt   string // a template, until it is normalized
-	With     values // for that template
+	With     values // the values for the template in Prompt
 	Critical bool
-	Duration time.Duration // of the mock model's work
+	Duration time.Duration // how long the mock model takes to answer
 }
 
-// expected describes the fields in errors, where the decoder would name Go types.
+// expected describes the valid values of each field, for error messages. The YAML decoder's own errors would name Go
+// types.
 var expected = map[string]string{
 	"tasks": "a list", "id": "text", "needs": "an id or a list of ids", "prompt": `text, in quotes if it starts with "{{"`,
 	"with": "distinct names with one value each, like {city: Oslo}", "critical": "true or false", "duration": "a number with a unit, like 2s",
@@ -93,7 +95,7 @@ func (t *Task) render() error {
 		err = prompt.Execute(&rendered, t.With)
 	}
 	if err != nil {
-		cause, _, _ := strings.Cut(err.Error(), " in type ") // a Go type would follow
+		cause, _, _ := strings.Cut(err.Error(), " in type ") // drops the name of a Go type from the message
 		return fmt.Errorf(`%s; write {{.name}} for a value that "with" defines`, cause)
 	}
 	t.Prompt = rendered.String()
@@ -151,7 +153,8 @@ func decodeFields(node *yaml.Node, targets map[string]any) error {
 	return nil
 }
 
-// values are booleans, or else text as it is written, so that 007 and 1.10 keep their zeros.
+// values holds the variables of a prompt template. Booleans are decoded, and all other values stay text exactly as
+// written, so that 007 and 1.10 keep their zeros.
 type values map[string]any
 
 // errNoValue rejects a name without a value. YAML reads {sum: 1,200} as a sum of 1, and the name "200".

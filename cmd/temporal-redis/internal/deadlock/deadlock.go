@@ -1,7 +1,8 @@
 // Package deadlock finds the holds of workflows that wait for each other. It does no I/O.
 //
 // A hold is stuck if one of its waits is stuck. A wait is stuck only if the holders that could let it start are stuck.
-// Whatever the input does not have counts as free, so missing data can hide a deadlock, but never creates one.
+// A lock or permit that is missing from the input counts as free, so missing data can hide a deadlock, but never
+// creates one.
 package deadlock
 
 import (
@@ -27,16 +28,16 @@ type Hold struct {
 // Wait is the wait of an activity for a lock or limit.
 type Wait struct {
 	Name
-	// The activity starts when fewer than Permits of the permits up to Highest are held. Highest is above Permits only
-	// after an operator has lowered a limit. Both are 0 for a lock.
+	// The activity can start when, among the permits numbered 1 to Highest, fewer than Permits are held. Highest exceeds
+	// Permits only after an operator has lowered the limit. Both are 0 for a lock.
 	Permits, Highest int
-	// Child is the descendant of the holder that waits, or "" for the holder itself.
+	// Child is the id of the waiting workflow if that is a descendant of the holder, or "" if the holder itself waits.
 	Child string
 }
 
 // Group is one deadlock.
 type Group struct {
-	// Holds wait for each other. They have only the waits that keep the group stuck.
+	// Holds are the holds that wait for each other. Their Waits list only the waits that keep the group stuck.
 	Holds []Hold
 	// Release are the holds whose release ends the deadlock: one, or up to maxReleases if the group has several cycles.
 	Release []Hold
@@ -55,7 +56,8 @@ func compare(a, b Hold) int {
 	return cmp.Or(cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Permit, b.Permit))
 }
 
-// findInSorted splits the stuck holds until each part is stuck on its own, and each of its names waits for all others.
+// findInSorted returns the deadlocks among sorted holds. It recursively splits the stuck holds into strongly connected
+// components. A component is a deadlock if it is still stuck without the other holds, and cannot be split further.
 func findInSorted(holds []Hold) (groups []Group) {
 	parts := components(stuckAmong(holds))
 	if len(parts) == 1 {
@@ -67,8 +69,8 @@ func findInSorted(holds []Hold) (groups []Group) {
 	return groups
 }
 
-// stuckAmong returns the holds that are stuck, with their stuck waits. It removes the holds that can finish, and then
-// checks the waiters of their names again. holds are sorted.
+// stuckAmong returns the holds that are stuck, with their stuck waits. It repeatedly removes the holds that can finish,
+// and rechecks the holds that wait for the locks and limits that this frees. holds must be sorted.
 func stuckAmong(holds []Hold) []Hold {
 	holds = slices.Clone(holds)
 	permits := make(map[Name][]int) // the permits of the holds that may be stuck
@@ -83,7 +85,7 @@ func stuckAmong(holds []Hold) []Hold {
 		toCheck = append(toCheck, &holds[i])
 	}
 	canStart := func(w Wait) bool {
-		held, _ := slices.BinarySearch(permits[w.Name], w.Highest+1) // the number of permits up to Highest
+		held, _ := slices.BinarySearch(permits[w.Name], w.Highest+1) // counts the held permits numbered up to Highest
 		return held < max(w.Permits, 1)
 	}
 
@@ -147,11 +149,11 @@ func walk(name Name, edges map[Name][]Name, seen map[Name]bool, finish func(Name
 	finish(name)
 }
 
-// maxReleases bounds Group.Release, because each costs another search.
+// maxReleases limits the length of Group.Release, because finding each entry takes another search of the stuck holds.
 const maxReleases = 10
 
-// toRelease returns holds without which the others can finish. It prefers permits, because the loss of a permit fails
-// no workflow.
+// toRelease chooses holds to release so that the remaining holds can finish. It prefers permits, because the loss of a
+// permit fails no workflow.
 func toRelease(stuck []Hold) (release []Hold) {
 	for len(stuck) > 0 && len(release) < maxReleases {
 		i := max(slices.IndexFunc(stuck, func(h Hold) bool { return h.IsLimit }), 0)

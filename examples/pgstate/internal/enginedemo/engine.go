@@ -19,7 +19,7 @@ type task struct {
 	Duration   time.Duration
 }
 
-// readTasks lets the engine check a file, which needs no server.
+// readTasks runs `engine check` on a file, and returns the tasks that it prints. No server has to be running.
 func readTasks(ctx context.Context, file string) (tasks []task, _ error) {
 	out, err := runEngine(ctx, nil, "check", file)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/prometheus/common/model"
 )
 
-// metrics has the sums of the workers' counters: under "NAME", and under "NAME VALUE" for each value of a label.
+// metrics has the workers' Prometheus counters, summed over all workers. The key "NAME" has a counter's total, and the
+// key "NAME VALUE" has the total of its series that have a label with that value.
 type metrics map[string]float64
 
 func (m metrics) configHitRate() string {

@@ -34,7 +34,9 @@ func play(ctx context.Context, s *stack, file string, tasks []task) (observation
 	defer cancel()
 
 	w := newWatcher(screen.New(os.Stdout, screen.Options{All: true, Many: true, Footer: countsNote}), workflows*len(tasks))
-	if !w.screen.IsTable() { // only a table has a footer, but the web UI shows counts too
+	// Only a table shows the note as its footer. Print it otherwise too, because it also explains the counts in the web
+	// UI.
+	if !w.screen.IsTable() {
 		fmt.Println(countsNote)
 	}
 	overview := s.Hub.Overview(ctx, notifier.OverviewOptions{StatusSource: temporalredis.NewStatusSource(s.Temporal, nil), OnEvent: w.note})
@@ -69,7 +71,7 @@ func runWorkflows(ctx context.Context, s *stack, file string, w *watcher) error 
 	}
 	select {
 	case <-w.halfway:
-	case <-w.allEnded: // they have failed early
+	case <-w.allEnded: // the workflows have failed before the halfway point
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -28,7 +28,7 @@ func readRows(ctx context.Context, url string) ([]row, error) {
 	defer conn.Close(ctx)
 	const query = `SELECT id, status, output, (SELECT json_agg(answers) FROM answers WHERE workflow_id = id),
 		EXISTS (SELECT FROM fences WHERE resource = 'default/' || id) FROM states ORDER BY id`
-	rows, _ := conn.Query(ctx, query) // rows have the error too
+	rows, _ := conn.Query(ctx, query) // CollectRows returns the query's error
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[row])
 }
 

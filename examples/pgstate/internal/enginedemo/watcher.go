@@ -9,10 +9,10 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// observations are what was seen while the workflows ran.
+// observations holds the data for the report that is collected while the workflows run.
 type observations struct {
 	latencies       []time.Duration // the delays of the events before the outage
-	metricsBefore   metrics         // just before the outage
+	metricsBefore   metrics         // the workers' metrics just before the outage
 	paused, retried set             // the tasks that were paused, and the tasks that were retried
 	// scheduledLate has the tasks that were scheduled after Redis was killed, so that no worker had read their configs.
 	scheduledLate set
@@ -58,7 +58,8 @@ func (w *watcher) note(ev notifier.Event) {
 }
 
 func (w *watcher) noteWorkflow(ev notifier.Event) {
-	if !w.screen.IsTable() { // a pipe gets no lines for tasks, which would be hundreds
+	// If the output is a pipe, print only the events of workflows. The events of tasks would add hundreds of lines.
+	if !w.screen.IsTable() {
 		_ = w.screen.Draw(ev) // the checks do not depend on the screen
 	}
 	if ev.EndsWorkflow() && !w.endedWorkflows[ev.WorkflowID] {
