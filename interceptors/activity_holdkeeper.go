@@ -26,10 +26,10 @@ import (
 //	an activity inside           check, and the same at each renewal interval while its code runs
 //	the activity that releases   releaseHold
 //
-// It belongs to the goroutine of ExecuteActivity.
+// Only the goroutine of ExecuteActivity may use a holdKeeper.
 type holdKeeper struct {
 	*call
-	grant  hold.Grant       // the result of the activity that acquires
+	grant  hold.Grant       // the lock or permit that was granted, if this activity acquires a hold
 	leases []*locking.Lease // the leases of the enclosing RunLocked calls, outermost first
 }
 
@@ -54,14 +54,14 @@ func (k *holdKeeper) isInside() bool { return k.header.Holds != nil }
 // store returns the store of holds, or nil if the host's lock manager does not support holds. validate rejects such an
 // attempt.
 func (k *holdKeeper) store() hold.Store[*locking.Lease] {
-	if manager, ok := k.res.Locks.(private.Owner[hold.Store[*locking.Lease]]); ok { // a program may have its own
+	if manager, ok := k.res.Locks.(private.Owner[hold.Store[*locking.Lease]]); ok { // a program's own lock manager may not support holds
 		return private.Of(manager)
 	}
 	return nil
 }
 
-// validate returns an error if the attempt cannot acquire, check or release its holds. locks and limits are what it
-// takes itself.
+// validate returns an error if the attempt cannot acquire, check or release its holds. locks and limits are the locks
+// and limits that the activity takes in addition to the enclosing holds.
 func (k *holdKeeper) validate(locks []string, limits []limit) error {
 	switch {
 	case !k.isOwnStep() && !k.isInside():
@@ -77,7 +77,9 @@ func (k *holdKeeper) validate(locks []string, limits []limit) error {
 		return nil
 	}
 	for _, ref := range k.header.Holds.Inside {
-		if ref.isAmong(locks, limits) { // the key function of its policy has returned the name of an enclosing hold
+		// The activity would wait forever, because its policy's key function has returned the name of an enclosing
+		// hold.
+		if ref.isAmong(locks, limits) {
 			return k.policyError(ref.heldAlready())
 		}
 	}
@@ -93,7 +95,7 @@ func (k *holdKeeper) claimOf(ref holdRef) hold.Claim {
 }
 
 // findExistingHold looks for a hold that an earlier attempt has acquired, but could not report to Temporal. Otherwise
-// the activity that acquires would wait for its own hold.
+// this attempt would wait for a hold that its own workflow already has.
 func (k *holdKeeper) findExistingHold(ctx context.Context) (isFound bool, err error) {
 	if !k.isAcquireActivity() {
 		return false, nil
@@ -134,7 +136,8 @@ func (k *holdKeeper) keepAs(ctx context.Context, ref holdRef, lease *locking.Lea
 	return k.store().Keep(ctx, lease, k.claimOf(ref), run)
 }
 
-// check renews the holds that the activity is inside, and fails if a lock is gone.
+// check renews the holds of the RunLocked and RunLimited calls that enclose the activity. It fails if one of their
+// locks has been lost.
 func (k *holdKeeper) check(ctx context.Context) error {
 	if !k.isInside() {
 		return nil
@@ -144,27 +147,30 @@ func (k *holdKeeper) check(ctx context.Context) error {
 		switch {
 		case errors.Is(err, hold.ErrNotHeld) && ref.isLock():
 			return holdLost(ref.Name)
-		case errors.Is(err, hold.ErrNotHeld): // the activity continues without a lost permit
+		case errors.Is(err, hold.ErrNotHeld): // a lost permit is not an error: the activity runs without it
 		case err != nil:
 			return err
 		case ref.isLock():
 			k.leases = append(k.leases, lease)
 		default:
-			_ = lease.Release(ctx) // ends its checks, without I/O
+			// This only stops the periodic checks of the permit. It does no I/O, and the workflow keeps the permit.
+			_ = lease.Release(ctx)
 		}
 	}
 	return nil
 }
 
-// explain returns the attempt's error, given that the code has returned err: it reports the loss of an enclosing lock,
-// if there was one. A successful result stays valid, because the next activity or the release reports the loss.
+// explain returns the error with which the attempt fails after the activity's code has returned err. If the lock of an
+// enclosing RunLocked was lost meanwhile, the error reports that loss. A successful result stays valid, because the
+// next activity or the release reports the loss.
 func (k *holdKeeper) explain(ctx context.Context, err error) error {
 	if err == nil || temporal.IsCanceledError(context.Cause(ctx)) {
 		return err
 	}
 	for _, lease := range k.leases {
 		cause := lease.Err()
-		if errors.Is(cause, locking.ErrLost) && !errors.Is(cause, locking.ErrClosed) { // a hold survives the stop of a worker
+		// ErrClosed only means that this worker is stopping. The hold stays in Redis, so it is not lost.
+		if errors.Is(cause, locking.ErrLost) && !errors.Is(cause, locking.ErrClosed) {
 			return fmt.Errorf("%w; the activity returned: %s", holdLost(lease.Resource()), history.ReasonOf(err))
 		}
 	}
@@ -194,15 +200,16 @@ func (k *holdKeeper) releaseHold(ctx context.Context) error {
 	return err
 }
 
-// mustRetry reports whether a fault that fails other activities has to be retried. One worker that is set up wrongly
-// must not leave a hold behind. Without a grant, the same fault has probably failed the activity that acquires, and the
-// workflow has to get that error.
+// mustRetry reports whether this activity releases a hold, and has to be retried after a fault that would fail other
+// activities. Without the retry, one misconfigured worker could leave the hold unreleased. If the hold was never
+// granted, there is no retry: the same fault has probably failed the acquiring activity, and the workflow has to get
+// that error.
 func (k *holdKeeper) mustRetry(f *fault) bool {
 	return k.isReleaseActivity() && k.header.Hold != nil && k.header.Hold.Grant.Token != "" && f.errType != LeaseLost
 }
 
-// result runs in place of the code of the activities that acquire and release a hold. For the former, it returns the
-// granted hold.
+// result runs in place of the code of the activities that acquire and release a hold. For the acquiring activity, it
+// returns the granted hold.
 func (k *holdKeeper) result(context.Context) (result any, _ error) {
 	if k.isAcquireActivity() {
 		granted := *k.header.Hold
@@ -217,7 +224,8 @@ func holdLost(name string) error {
 		"or this worker uses another Redis or database than the others", errHoldLost, name)
 }
 
-// sweep frees the holds of closed workflows on the name that an attempt waits for, in the background.
+// sweep checks in the background whether closed workflows still hold the lock or limit that the attempt waits for, and
+// frees their holds.
 func (k *holdKeeper) sweep(ctx context.Context, why blocker) {
 	store := k.store()
 	isHeld := why.waiting.Resource != "" && why.waiting.GrantsIn == 0
@@ -225,7 +233,8 @@ func (k *holdKeeper) sweep(ctx context.Context, why blocker) {
 		return
 	}
 	target := holdsweep.Target{Name: why.id.Name, Permits: max(why.state.Concurrency, why.state.Highest)}
-	// After a limit was lowered, the waiter sees only the holders of the lower permits, and so may not know the oldest.
+	// Pass on the grant time of the oldest holder only if it is reliable. After a limit was lowered, the waiter does
+	// not see the holders of the permits above the new limit, and one of them may be the oldest.
 	if why.state.Highest <= why.state.Concurrency {
 		target.Oldest = why.waiting.Since
 	}

@@ -9,14 +9,16 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 )
 
-// A run that was reset to a step inside RunLimited has the grant of the old run in its history, and no permit. Its
-// activities take a permit under the new run's claim. They share that permit, and the release frees whatever that
-// claim has got.
+// When a workflow is reset to a step inside RunLimited, the new run's history says that a permit was granted, but that
+// permit belongs to the old run. So the activities of the new run acquire a permit again, under the new run's
+// hold.Claim. They all share that one permit, and the release at the end of RunLimited frees it.
 
 // regainPermits waits until a run that was reset has a permit for each RunLimited around the activity.
 func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) error {
 	for _, ref := range w.holds.lostToReset() {
-		if ref.isLock() { // another holder may have changed the data, so check fails the activity
+		// A lock is not acquired again, because another holder may have changed the data. holdKeeper.check fails the
+		// activity instead.
+		if ref.isLock() {
 			continue
 		}
 		err := w.regainPermit(ctx, wait, ref)
@@ -30,20 +32,22 @@ func (w *waiter) regainPermits(ctx context.Context, wait *turnWait) error {
 	return nil
 }
 
-// lostToReset returns the holds around the activity if its run was reset. The activity that acquires a nested hold has
-// them too: to take an outer permit after an inner hold would reverse the user's order, and could deadlock.
+// lostToReset returns the holds that enclose the activity if its workflow was reset, and otherwise nil. It also does so
+// for the activity that acquires a nested hold, so that the outer permits are acquired first. Acquiring them after the
+// nested hold would reverse the order in the user's code, and could deadlock.
 func (k *holdKeeper) lostToReset() []holdRef {
 	around := cmp.Or(k.header.Holds, k.header.Around)
 	if around == nil || !k.isFromServer() {
 		return nil
 	}
-	if original := around.OriginalRun; original == "" || original == k.info.WorkflowExecution.RunID { // version 0.6 did not send it
+	// OriginalRun is empty if version 0.6 scheduled the activity. A reset cannot be detected then.
+	if original := around.OriginalRun; original == "" || original == k.info.WorkflowExecution.RunID {
 		return nil
 	}
 	return around.Inside
 }
 
-// errHasPermit ends the wait for a permit that the run has got, or no longer needs.
+// errHasPermit ends the wait for a permit, because the workflow run already holds one, or has released its hold.
 var errHasPermit = errors.New("the run needs no further permit")
 
 func (w *waiter) regainPermit(ctx context.Context, wait *turnWait, ref holdRef) error {
@@ -65,7 +69,7 @@ func (w *waiter) regainPermit(ctx context.Context, wait *turnWait, ref holdRef) 
 	permits.limits = ref.named().Limits
 	permits.owner.Task = "" // the workflow is the holder
 	permits.onWait = func(ticket *waitlist.Ticket, turn waitlist.Turn) error {
-		if err := lacksPermit(); err != nil { // another activity of the run may have got it
+		if err := lacksPermit(); err != nil { // another activity of the run may have acquired the permit meanwhile
 			return err
 		}
 		return wait.checkLine(ctx, ticket, turn)

@@ -10,12 +10,13 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// leaseWatch watches code that runs under locks or permits.
+// leaseWatch cancels an activity's code when one of its locks or permits is lost. It also releases them if the code
+// keeps running long after Temporal has given up on the attempt.
 type leaseWatch struct {
 	hasName bool // the activity or its workflow holds a lock or a named limit's permit
 	leases  []*locking.Lease
-	permit  *queuelimit.Permit    // nil: none
-	watcher *activitytask.Watcher // nil: there is no server
+	permit  *queuelimit.Permit    // the permit of the task queue; nil if the attempt has none
+	watcher *activitytask.Watcher // nil if there is no Temporal server to query
 	runs    *activitytask.Runs
 }
 
@@ -23,9 +24,10 @@ type leaseWatch struct {
 // blocked for that long, but code that hangs does not hold them forever.
 const overrunGrace = time.Minute
 
-// watch returns the context of the code, which has the leases. It is canceled when one of them is lost, or when
-// Temporal has given up on their holder. Code that holds only the permit of its task queue has asked for nothing,
-// so it is never canceled here: a workflow may have abandoned it on purpose. Call end when the code returns.
+// watch returns the context for the activity's code, which carries the leases. The context is canceled when a lease is
+// lost, or when Temporal has given up on the attempt. An activity that holds only the permit of its task queue is never
+// canceled here: its workflow has requested no lock or limit, and may have left it running on purpose. Call end when
+// the code returns.
 func (l leaseWatch) watch(ctx context.Context) (_ context.Context, end func()) {
 	code, cancel := context.WithCancelCause(locking.NewContext(ctx, l.leases...))
 	running, returned := context.WithCancel(context.WithoutCancel(ctx))
@@ -72,7 +74,8 @@ func (l leaseWatch) afterGivenUp(f func()) (stop func()) {
 	}
 }
 
-// releaseAfter releases everything after d, unless running is done first.
+// releaseAfter waits for d, and then releases all locks and permits. It releases nothing if the context running is done
+// first, which means that the activity's code has returned.
 func (l leaseWatch) releaseAfter(running context.Context, d time.Duration) {
 	if !backoff.Sleep(running, d) {
 		return

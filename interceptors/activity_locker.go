@@ -16,22 +16,24 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// locker takes and holds the locks of one attempt, and its permits of WithLimit. It belongs to the goroutine of
-// ExecuteActivity.
+// locker takes and holds the locks of one attempt, and its permits of WithLimit. Only the goroutine of ExecuteActivity
+// may use it.
 type locker struct {
 	manager locking.LockManager
-	view    *limits.View // nil if the host has none: the limits in the code then apply unchanged
-	lines   *waitlist.Lines
-	rank    waitlist.Waiter // decides its position in a line
-	owner   locking.Owner   // what others see of the attempt while it holds a lock
+	// view has the current state of the limits, such as overrides and pauses. If it is nil, the limits apply as the
+	// workflow's code has set them.
+	view  *limits.View
+	lines *waitlist.Lines
+	rank  waitlist.Waiter // decides the attempt's position among the waiters
+	owner locking.Owner   // identifies the attempt to others while it holds a lock
 
-	isOverdue bool // see overdueAfter
+	isOverdue bool // the activity was requeued at least overdueAfter times
 
 	redisIsUnavailable func() bool
 	// onWait is called about once a second while the attempt waits. An error ends the wait.
 	onWait func(*waitlist.Ticket, waitlist.Turn) error
 
-	locks  []string // in the order in which the code gets their leases
+	locks  []string // the names of the locks, in the order in which the activity gets their leases
 	limits []limit  // sorted by name
 	held   []grant
 }
@@ -70,8 +72,8 @@ type grant struct {
 	since time.Time
 }
 
-// acquire waits until the attempt holds everything. Locks come first, in the order of their names, so that nobody
-// deadlocks. After an error it holds nothing.
+// acquire waits until the attempt holds all its locks and permits. It takes the locks first, sorted by name, so that
+// attempts cannot deadlock. After an error, the attempt holds nothing.
 func (l *locker) acquire(ctx context.Context, giveUp time.Time) (err error) {
 	defer func() {
 		if err != nil {
@@ -90,8 +92,8 @@ func (l *locker) acquire(ctx context.Context, giveUp time.Time) (err error) {
 }
 
 // acquirePermits waits for a permit of one limit, and then takes permits of the other limits if they are free. If one
-// is not, it releases all permits and waits for that one. So a tenant that has used up its own limit holds no permits
-// of a limit that it shares with others.
+// of those limits is full, it releases all permits and waits for the full limit. So a tenant that has used up its own
+// limit holds no permits of a limit that it shares with others.
 func (l *locker) acquirePermits(ctx context.Context, giveUp time.Time) error {
 	locks := len(l.held)
 	awaited := slices.MaxFunc(l.limits, func(a, b limit) int { return cmp.Compare(l.lines.Backlog(a.line()), l.lines.Backlog(b.line())) })
@@ -143,7 +145,8 @@ func (l *locker) takeOtherPermits(ctx context.Context, held limit) (full limit, 
 // recheckEvery is the interval at which a waiter calls onWait.
 const recheckEvery = 800 * time.Millisecond
 
-// await waits in the line of a name until the attempt holds it, or onWait fails. onWait is also called at giveUp.
+// await queues the attempt behind this worker's other waiters for a lock or limit, and waits until the attempt holds
+// the lock or a permit. It calls onWait periodically and at the time giveUp. An error from onWait ends the wait.
 func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time, onWait func(*waitlist.Ticket, waitlist.Turn) error) (err error) {
 	ticket := l.lines.Join(name, l.rank)
 	defer func() {
@@ -190,8 +193,8 @@ func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time
 	return ctx.Err()
 }
 
-// awaitSync waits for a moment for the state of a limit, which is unknown at its first use. It reports whether the
-// state may be known now.
+// awaitSync waits briefly for the state of a limit to be read from Redis, because a worker does not know the state when
+// it first uses the limit. It reports whether the state may be known now.
 func awaitSync(ctx context.Context, state limits.State) bool {
 	select {
 	case <-state.Changed:
@@ -202,11 +205,12 @@ func awaitSync(ctx context.Context, state limits.State) bool {
 	return false
 }
 
-// errRetryRequest ends a request after another waiter has become the first, or the limit has changed. The attempt keeps
-// its position and its other locks. The error never leaves await.
+// errRetryRequest interrupts a request for a lock or permit when another waiter has moved to the front of the line, or
+// when the limit has changed. The attempt keeps its position and its other locks. The error never leaves await.
 var errRetryRequest = errors.New("the line or the limit has changed")
 
-// request sends the request of a line's first waiter to Redis, and waits for a release.
+// request asks Redis for the lock or permit, and waits for a holder to release it if necessary. Only the first waiter
+// of a line calls request.
 func (l *locker) request(
 	ctx context.Context, ticket *waitlist.Ticket, name waitlist.Name, state limits.State, giveUp time.Time,
 	onWait func(*waitlist.Ticket, waitlist.Turn) error,
@@ -219,7 +223,8 @@ func (l *locker) request(
 	hasWaited := false
 	options := []locking.Option{
 		locking.WithOwner(l.owner),
-		locking.WithWait(max(time.Until(giveUp), time.Millisecond)), // without any wait there would be no callback
+		// Wait for at least a millisecond, because Acquire calls the callback below only if it waits.
+		locking.WithWait(max(time.Until(giveUp), time.Millisecond)),
 		locking.WithWaitCallback(func(waiting locking.Waiting) {
 			ticket.Block(blocker{id: idOf(name), state: state, waiting: waiting}, state.Concurrency)
 			if err := onWait(ticket, ticket.Turn()); err != nil {
@@ -258,12 +263,13 @@ func (l *locker) request(
 	return &requestError{error: err, name: idOf(name)}
 }
 
-// overdueAfter is the number of requeues after which an activity no longer makes way for higher priorities. Package
-// locking bounds that for each process, but a requeue usually moves the activity to another.
+// overdueAfter is the number of requeues after which an activity stops letting waiters of higher priority go first, so
+// that it cannot starve. Package locking also prevents starvation, but separately for each process, and a requeue
+// usually moves the activity to another process.
 const overdueAfter = 10
 
-// urgency returns the rank of the attempt among the waiters of all workers. While it holds a lock it makes way for nobody,
-// because a more urgent activity may need that lock.
+// urgency returns the rank of the attempt among the waiters of all workers. An attempt that already holds a lock lets
+// no other waiter go first, because a more urgent activity may need that lock.
 func (l *locker) urgency() urgency.Waiter {
 	return urgency.Waiter{Level: urgency.OfPriority(l.rank.Priority), KeepsTurn: l.isOverdue || len(l.held) > 0}
 }
@@ -329,7 +335,7 @@ func (l *locker) leases() (leases []*locking.Lease) {
 	return leases
 }
 
-// countStart counts the attempt in the rates of its limits.
+// countStart counts the start of the attempt in the statistics of each of its limits.
 func (l *locker) countStart() {
 	if l.view == nil {
 		return
@@ -349,15 +355,16 @@ func (l *locker) backoff(d time.Duration) {
 	}
 }
 
-// release releases everything for an attempt that has no result, and so need not know whether a lease was lost.
+// release releases all locks and permits, and ignores whether any was lost. It is for an attempt without a result that
+// a loss could invalidate.
 func (l *locker) release(ctx context.Context) {
 	_ = endAll(l.held, func(g grant) error { return releaseLease(ctx, g.lease) })
 	l.held = nil
 }
 
 // releaseButStayInLine releases the attempt's locks and permits, but keeps its positions in their lines while it waits
-// for something else. Until leave is called, the waiters behind it in this worker wait for the same reason. Otherwise
-// each of them would keep the locks idle in turn.
+// for something else. Until leave is called, this worker's waiters behind the attempt stay blocked, with why as their
+// reason. Otherwise each of them in turn would take the locks, and be unable to start.
 func (l *locker) releaseButStayInLine(ctx context.Context, why blocker) (leave func()) {
 	var tickets []*waitlist.Ticket
 	for _, g := range l.held {
@@ -379,7 +386,8 @@ func (l *locker) hasWaiters() bool {
 }
 
 // releaseAfterCode releases all locks and permits, and returns an error if another activity may have held one of them
-// while the code ran. With mayRegain, it takes a lost lease again to find that out.
+// while the code ran. If mayRegain is true, it briefly acquires a lost lease again, and ignores the loss if there was
+// no other holder in between.
 func (l *locker) releaseAfterCode(ctx context.Context, mayRegain bool) (loss error) {
 	held := l.held
 	l.held = nil
@@ -396,7 +404,7 @@ func (l *locker) releaseAfterCode(ctx context.Context, mayRegain bool) (loss err
 	})
 }
 
-// regainWait limits the wait for a lost lock that another activity holds.
+// regainWait is how long nobodyHeldSince waits to acquire a lost lock again.
 const regainWait = 2 * time.Second
 
 // nobodyHeldSince takes a lost lock again, to find out whether anybody else has held it.
@@ -431,5 +439,6 @@ func releaseLease(ctx context.Context, lease *locking.Lease) error {
 	if errors.Is(err, locking.ErrNotHeld) {
 		return err
 	}
-	return nil // after another error, package locking retries until the lock's TTL expires
+	// Other errors are ignored, because package locking keeps retrying the release until the lock's TTL expires.
+	return nil
 }

@@ -17,11 +17,11 @@ import (
 // keyFunction is Options.LockKey or one of Options.LockKeys, which return the names of the locks for Policy.Lock.
 type keyFunction struct {
 	*call
-	option  string // its name in errors and logs
+	option  string // the name of the option, for errors and logs
 	namesOf func(activity.Info) ([]string, error)
 }
 
-// locksOfPolicy returns the names from the key function of a call's policy.
+// locksOfPolicy calls the key function that the activity's policy selects, and returns the names of the locks to take.
 func locksOfPolicy(ctx context.Context, c *call) ([]string, error) {
 	options, function := &c.worker.options, c.policy.LockKey
 	if function == "" {
@@ -80,7 +80,8 @@ func (f keyFunction) run(ctx context.Context, ended chan<- keyResult) {
 	result := keyResult{err: fmt.Errorf("interceptors: %s called runtime.Goexit", f.option)}
 	defer func() {
 		result.panicked = recover()
-		if result.panicked != nil { // the attempt's error has the stack of another goroutine
+		// Log the stack here. await panics again on another goroutine, so the attempt's error lacks the original stack.
+		if result.panicked != nil {
 			f.worker.options.Logger.ErrorContext(ctx, "a key function panicked", "op", "activity", "function", f.option, "stack", string(debug.Stack()))
 		}
 		ended <- result

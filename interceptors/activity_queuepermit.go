@@ -28,7 +28,8 @@ type queuePermit struct {
 
 func (q *queuePermit) hasPermit() bool { return q.permit != nil }
 
-// tryClaim reports whether the attempt has a permit or needs none. The worker has usually taken it before it polled.
+// tryClaim takes a permit without waiting, and reports whether the attempt now has one or needs none. It usually
+// succeeds, because the worker acquires a permit before it polls for a task.
 func (q *queuePermit) tryClaim() bool {
 	if q.isEnforced() && !q.hasPermit() {
 		q.permit = q.pool.TryClaim(q.task)
@@ -77,7 +78,8 @@ func (q *queuePermit) blocker() blocker {
 	return blocker{id: limits.ID{Kind: limits.Queue, Name: q.name}, state: q.pool.State()}
 }
 
-// mayStart reports whether the limit has not been paused since the claim.
+// mayStart reports whether the queue limit still lets activities start. It may have been paused since the attempt got
+// its permit.
 func (q *queuePermit) mayStart() bool { return !q.isEnforced() || q.pool.State().Reason == limits.Open }
 
 func (q *queuePermit) release() {

@@ -14,7 +14,7 @@ import (
 // the user's code also publishes a status when it waits for Redis.
 type reporter struct {
 	*call
-	progress *notifier.PacedPublisher // for events of the user's code; nil: there is no publisher
+	progress *notifier.PacedPublisher // publishes the events of the user's code; nil if the host has no publisher
 
 	mu   sync.Mutex
 	last notifier.Event
@@ -47,7 +47,8 @@ func (r *reporter) publish(ctx context.Context, s notifier.Status, reason string
 	r.publishEvent(ctx, notifier.Event{Status: s, Reason: reason})
 }
 
-// publishEvent completes an event that has its status, reason and wait, and publishes it unless it has nothing new.
+// publishEvent adds the ids of the workflow and the attempt to ev, and publishes it unless it repeats the previous
+// event. The caller sets Status, Reason and Wait.
 func (r *reporter) publishEvent(ctx context.Context, ev notifier.Event) {
 	run := r.info.WorkflowExecution
 	if r.policy.Status != On || run.ID == "" {
@@ -75,7 +76,8 @@ func (r *reporter) publishEvent(ctx context.Context, ev notifier.Event) {
 	publish(ctx, &r.worker.options, r.res.Publisher, ev)
 }
 
-// assumePublished notes the attempt's first status without publishing it, because an earlier attempt has done so.
+// assumePublished records ev as the last published event, because an earlier attempt has already published the same
+// status. It does nothing if this attempt already has a status.
 func (r *reporter) assumePublished(ev notifier.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

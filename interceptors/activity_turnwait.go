@@ -19,14 +19,18 @@ import (
 type turnWait struct {
 	*waiter
 	asked  time.Time // when the attempt first requested its locks and permits
-	giveUp time.Time // see Options.LockWait
+	giveUp time.Time // when Options.LockWait expires
 
-	unknown     rediserr.UnknownRetries         // counts unknown replies of Redis since the last wait for failedName
-	failedName  limits.ID                       // the lock or limit whose request last got an unknown reply
-	started     time.Time                       // zero until the attempt has to wait, and again after a missed turn
-	hasStalled  bool                            // it had to release its locks, because permits of its task queue rarely become free
-	waitsFor    blocker                         // the last reason
-	stopCounted func(requeuedFor time.Duration) // not nil while `temporal-redis limits` counts the attempt as a waiter
+	// unknown counts the unrecognized error replies to requests for failedName, to limit their retries.
+	unknown    rediserr.UnknownRetries
+	failedName limits.ID // the lock or limit whose request last got an unknown reply
+	started    time.Time // when the wait began; zero before that, and again after errMissedTurn
+	// hasStalled means that the attempt had to release its locks, because permits of its task queue rarely become free.
+	hasStalled bool
+	waitsFor   blocker // what the attempt was last found to be waiting for
+	// stopCounted removes the attempt from the waiters that `temporal-redis limits` shows. It is nil while the attempt
+	// is not counted.
+	stopCounted func(requeuedFor time.Duration)
 }
 
 // takePermit waits for a permit of the task queue, if the attempt needs one.
@@ -39,16 +43,19 @@ func (t *turnWait) takePermit(ctx context.Context) error {
 	})
 }
 
-// idleHold is the wait for a permit of the task queue after which an attempt releases its locks, because activities of other
-// task queues may need them. It checks that every recheckEvery, so it keeps them for under 3 s. The waits of other
-// attempts count too. Otherwise the waiters of all workers would keep a lock idle in turn. A wait for the token budget
-// comes before every start, so an attempt keeps its locks only through a debt of up to readyGrace.
+// idleHold is how long an attempt may keep its locks while it waits for a permit of its task queue. Then it releases
+// the locks, because activities of other task queues may need them. The check runs every recheckEvery, so the locks are
+// unused for under 3 s.
+//
+// The attempt also releases its locks if another attempt has waited that long for a permit. Otherwise the waiters of
+// all workers would take turns holding a lock without using it. A used-up token budget delays every start, so an
+// attempt keeps its locks only if the budget refills within readyGrace.
 const idleHold = 2 * time.Second
 
 var errMissedTurn = errors.New("no permit of the task queue has become free in time")
 
-// takeLocks waits until the attempt has its locks and limits, and also the permit of its task queue that it has released
-// in order to wait for those.
+// takeLocks waits until the attempt holds its locks and the permits of WithLimit. If the attempt has released the
+// permit of its task queue during that wait, takeLocks acquires that permit again.
 func (t *turnWait) takeLocks(ctx context.Context) error {
 	for {
 		if err := t.locks.acquire(ctx, t.giveUp); err != nil || t.queue.tryClaim() {
@@ -59,7 +66,8 @@ func (t *turnWait) takeLocks(ctx context.Context) error {
 			return err
 		}
 
-		t.hasStalled = t.queue.pool.LongestWait() >= idleHold/2 // half, because LongestWait lags behind
+		// LongestWait is updated with a delay and can be too low, so compare it with only half of idleHold.
+		t.hasStalled = t.queue.pool.LongestWait() >= idleHold/2
 		leaveLines := t.locks.releaseButStayInLine(ctx, t.queue.blocker())
 		err = t.takePermit(ctx)
 		leaveLines()
@@ -102,9 +110,12 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 		t.queue.release() // an activity of another tenant may be able to start
 	}
 	t.holds.sweep(ctx, why)
-	holder := why.waiting.Owner // testsuite's HoldLock sets only a task, and RunLocked only a workflow
+	// In tests, detect a holder that releases only when the test's clock advances. Such a holder has only one of the
+	// two fields: testsuite's HoldLock sets only Task, and RunLocked only WorkflowID.
+	holder := why.waiting.Owner
 	heldInVirtualTime := t.header.InTestEnv && (holder.Task == "") != (holder.WorkflowID == "")
-	// The first of the line may wait for a permit of the task queue. The attempt's earlier locks are then idle too.
+	// The first waiter in this line may itself be waiting for a permit of the task queue. The locks that this attempt
+	// already holds are then unused too, so requeue the attempt after idleHold to free them.
 	keepsLocksIdle := why.id.Kind == limits.Queue && len(t.locks.held) > 0 && time.Since(t.started) >= idleHold
 	requeuesEarly := maxDelay > 0 && (turn.IsFar || keepsLocksIdle)
 	t.publishInLine(ctx, ticket, turn, requeuesEarly)
@@ -112,7 +123,8 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	switch {
 	case requeuesEarly:
 		return &waitError{why: why, delay: min(turn.Delay, maxDelay), ticket: ticket}
-	case heldInVirtualTime: // a test environment's time stands still while an attempt runs
+	// Requeue the attempt, because a test environment's clock does not advance while an attempt runs.
+	case heldInVirtualTime:
 		return &waitError{why: why}
 	case !time.Now().Before(t.giveUp):
 		return &waitError{why: why}
@@ -120,9 +132,11 @@ func (t *turnWait) checkLine(ctx context.Context, ticket *waitlist.Ticket, turn 
 	return nil
 }
 
-// permitGrace is how long an attempt waits in a line before it releases the permit of its task queue, in two cases.
-// If it cannot be requeued, the worker would otherwise take the whole backlog, and could not return it to Temporal. If
-// permits rarely become free, an activity whose lock is always busy would otherwise never have both.
+// permitGrace is how long an attempt keeps the permit of its task queue while it waits for a lock or limit. Most
+// attempts release the permit immediately, but there are two exceptions. The first is an attempt that cannot be
+// requeued: the worker would use the freed permits to take the whole backlog, and could not return it to Temporal. The
+// second is a task queue whose permits rarely become free: an activity with a busy lock would never hold the lock and a
+// permit together.
 const permitGrace = 1200 * time.Millisecond
 
 // checkQueue decides whether an attempt keeps waiting in the worker for a permit of its task queue. It returns an error
@@ -132,8 +146,9 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 		return err
 	}
 	t.status.publishEvent(ctx, why.event(false))
-	// Requeue the attempts that have waited in a line while the limit is paused. Otherwise they would all start when it
-	// opens again, ahead of the backlog. A token budget needs no requeue, because it starts most of them gradually.
+	// While the queue limit is paused, requeue the attempts that gave up their permits to wait for a lock or limit.
+	// Otherwise they would all start when the pause ends, ahead of the backlog. A token budget needs no requeue,
+	// because it starts most of them gradually.
 	isStopped := why.state.Reason != limits.Budget && why.isStoppedFor(readyGrace)
 	if isStopped && t.queue.task.HadPermit && t.requeuer.maxEarlyDelay() > 0 {
 		return &waitError{why: why}
@@ -141,9 +156,10 @@ func (t *turnWait) checkQueue(ctx context.Context, why blocker) error {
 	return nil
 }
 
-// retriesAfter reports whether err is an unknown reply of Redis that the attempt retries, and waits briefly if so. A long
-// wait sends many requests, so a wait for the name that failed resets the count. Other waits do not: the reply may be a
-// permanent error that always comes after them.
+// retriesAfter reports whether err is an unrecognized error reply from Redis that should be retried, and sleeps briefly
+// if so. The number of retries is limited. A long wait sends many requests, so the count starts over whenever a request
+// for the same lock or limit works. Requests for other names do not reset the count, or a permanent error for the
+// second of two locks would be retried forever.
 func (t *turnWait) retriesAfter(ctx context.Context, err error) bool {
 	if failed, ok := errors.AsType[*requestError](err); ok {
 		t.failedName = failed.name
@@ -151,7 +167,8 @@ func (t *turnWait) retriesAfter(ctx context.Context, err error) bool {
 	return t.unknown.Wait(ctx, err)
 }
 
-// startOrContinue starts or continues the wait. It fails if the real reason for it is an outage.
+// startOrContinue records what the attempt is waiting for, suspends its timeout and frees its slot. It returns
+// errUnavailable if the real cause of the wait is a Redis outage.
 func (t *turnWait) startOrContinue(ctx context.Context, why blocker) error {
 	if t.redisIsUnavailable() && (t.waitsInWorker() || why.state.Reason == limits.Unavailable) {
 		return errUnavailable
@@ -177,7 +194,7 @@ func (t *turnWait) startOrContinue(ctx context.Context, why blocker) error {
 	return nil
 }
 
-// end ends the wait, which has failed with err unless that is nil.
+// end stops counting the attempt as waiting in this worker. err is the error that ended the wait, or nil.
 func (t *turnWait) end(err error) {
 	if t.stopCounted == nil {
 		return
@@ -190,8 +207,9 @@ func (t *turnWait) end(err error) {
 	t.stopCounted = nil
 }
 
-// observe records how long the activity has waited for the locks and permits of WithLimit that it holds now. The time
-// at which it was scheduled covers its requeues, but would also cover earlier attempts that have run.
+// observe records how long the activity has waited for the locks and permits of WithLimit that it holds now. After
+// requeues, the wait is measured from when the activity was scheduled. If an earlier attempt has run the activity's
+// code, that would include its running time, so only this attempt's wait counts.
 func (t *turnWait) observe() {
 	if len(t.locks.held) == 0 {
 		return
@@ -203,8 +221,8 @@ func (t *turnWait) observe() {
 	t.worker.metrics.ActivityLockWait.Observe(max(time.Since(since), 0).Seconds())
 }
 
-// Every waiter that names the holder of a lock publishes an event whenever the holder changes. To limit these events,
-// in a line longer than shortLine only the waiters at the front name the holder.
+// A WAITING event can name the holder of the lock, but then has to be published again whenever the holder changes. To
+// limit these events, only the first few waiters (front) name the holder if more than shortLine are waiting.
 const (
 	shortLine = 10
 	front     = 3
@@ -260,8 +278,8 @@ func (b blocker) event(withHolder bool) notifier.Event {
 // waitError requeues an attempt that continues its wait in Temporal. It wraps locking.ErrNotAcquired.
 type waitError struct {
 	why    blocker
-	delay  time.Duration    // until shortly before its turn; 0 if that is near, or not known
-	ticket *waitlist.Ticket // nil without a delay
+	delay  time.Duration    // the retry delay, which ends shortly before the attempt's turn; 0 if the turn is near or unknown
+	ticket *waitlist.Ticket // the attempt's position in line; nil if delay is 0
 }
 
 func (*waitError) Unwrap() error { return locking.ErrNotAcquired }

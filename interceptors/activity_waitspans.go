@@ -10,8 +10,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
-// waitSpans gives each wait before an attempt's code one span. A span lasts until the attempt waits for something else,
-// or until its preparation ends. It is not safe for concurrent use.
+// waitSpans records a trace span for each wait that precedes an activity's code. A span lasts until the attempt waits
+// for something else, or until its preparation ends. It is not safe for concurrent use.
 type waitSpans struct {
 	*call
 	open    trace.Span // nil before the first wait
@@ -21,13 +21,13 @@ type waitSpans struct {
 // waitSubject is what an attempt waits for.
 type waitSubject struct {
 	span string
-	id   limits.ID // tells one lock or limit from the next; no span gets it
+	id   limits.ID // distinguishes waits for different locks or limits; it is not recorded in the span
 }
 
 var (
 	subjectRedis    = waitSubject{span: telemetry.SpanRedisWait}
 	subjectSlot     = waitSubject{span: telemetry.SpanSlotWait}
-	subjectCanceled = waitSubject{span: telemetry.SpanLockWait} // a canceled activity still uses the hold
+	subjectCanceled = waitSubject{span: telemetry.SpanLockWait} // the wait for a canceled activity that still uses the hold
 )
 
 func subjectOf(why blocker) waitSubject {
@@ -40,8 +40,8 @@ func subjectOf(why blocker) waitSubject {
 	return waitSubject{span: telemetry.SpanLimitWait, id: why.id}
 }
 
-// note starts or continues a wait. A wait is noticed only after a while, so the first span starts at since instead of
-// now.
+// note starts a span for a wait and ends the previous span, unless the subject is unchanged. A wait is noticed only
+// after a while, so the first span starts at since instead of now.
 func (s *waitSpans) note(ctx context.Context, subject waitSubject, since time.Time) {
 	if subject == s.subject {
 		return

@@ -56,7 +56,8 @@ package interceptors
 //
 // # In the workflow
 //
-// The files with the prefix workflow_ have to replay the histories of all releases. A call of an activity takes this way:
+// The files with the prefix workflow_ have to replay the histories of all releases. A call of an activity passes
+// through these steps:
 //
 //	reject it or write its header, and track it in its holds    workflow_schedule.go, workflow_call.go
 //	the program's own interceptors
@@ -77,10 +78,10 @@ package interceptors
 //
 // # Where work waits
 //
-// Behind a queue limit (worker.Options.QueueLimits), work waits in Temporal's task queue, because the worker gets
-// a permit before it polls. For WithLock and WithLimit, activities form a line in the worker, by priority and age,
-// and only its head queries Redis. Beyond the tenth, an activity is requeued if its turn is over 20 s away, and
-// returns shortly before that. For Redis itself, attempts wait in the worker.
+// Behind a queue limit (worker.Options.QueueLimits), work waits in Temporal's task queue, because the worker gets a
+// permit before it polls. For WithLock and WithLimit, activities form a line in the worker, by priority and age, and
+// only its head queries Redis. An activity that is not among the first ten is requeued if its turn is over 20 s away,
+// and returns shortly before that. For Redis itself, attempts wait in the worker.
 //
 // docs/reference/waiting.md has the rules for who starts next, among workers and on a limited queue.
 //

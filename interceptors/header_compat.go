@@ -14,14 +14,15 @@ import (
 // This file keeps the header compatible with released versions: in a rolling upgrade, old and new workers run each
 // other's activities.
 
-// original is the configured activity options, in the header of activities that may wait for Redis. Versions before
-// 0.4 scheduled these with longer timeouts, and their workers wait only if the header has this field.
+// original holds an activity's options as the user configured them. It is in the header of activities that may wait for
+// Redis. Versions before 0.4 scheduled such activities with longer timeouts than configured, and workers of those
+// versions wait for Redis only if the header has these options.
 type original struct {
 	// Attempts is the retry policy's MaximumAttempts; 0 means unlimited.
 	Attempts int32 `json:"attempts,omitempty"`
-	// Bound is the MaximumAttempts that the server got; 0 means unlimited.
+	// Bound is the MaximumAttempts with which the activity was actually scheduled; 0 means unlimited.
 	Bound int32 `json:"bound,omitempty"`
-	// These are the timeouts; 0: not set. Versions before 0.7 did not send ScheduleToStart.
+	// These are the activity's timeouts, or 0 if they are not set. Versions before 0.7 did not send ScheduleToStart.
 	ScheduleToStart time.Duration `json:"schedule_to_start,omitempty"`
 	StartToClose    time.Duration `json:"start_to_close,omitempty"`
 	ScheduleToClose time.Duration `json:"schedule_to_close,omitempty"`
@@ -29,13 +30,13 @@ type original struct {
 	TimeoutEnds bool `json:"timeout_ends,omitempty"`
 	// Locked is true if the activity runs under a lock.
 	Locked bool `json:"locked,omitempty"`
-	// Initial, Coefficient and Maximum are the retry policy's intervals; 0: not set.
+	// Initial, Coefficient and Maximum are the retry policy's backoff settings, or 0 if they are not set.
 	Initial     time.Duration `json:"initial,omitempty"`
 	Coefficient float64       `json:"coefficient,omitempty"`
 	Maximum     time.Duration `json:"maximum,omitempty"`
 }
 
-// startToCloseTimeoutType is how a retry policy names that timeout among its non-retryable errors.
+// startToCloseTimeoutType is how a retry policy names the start-to-close timeout among its non-retryable errors.
 var startToCloseTimeoutType = "TemporalTimeout:" + enumspb.TIMEOUT_TYPE_START_TO_CLOSE.String()
 
 // originalOf returns the options of an activity that is about to be scheduled, for the header.
@@ -62,7 +63,8 @@ func retryPolicyOf(given workflow.ActivityOptions) temporal.RetryPolicy {
 	return *given.RetryPolicy
 }
 
-// widened returns the configured options if a version before 0.4 has scheduled the activity, else nil.
+// widened returns the options that the user configured if the activity was scheduled with longer timeouts, as versions
+// before 0.4 did. Otherwise it returns nil.
 func (h *callHeader) widened() *original {
 	if h.Attempts != nil {
 		return nil
@@ -72,7 +74,7 @@ func (h *callHeader) widened() *original {
 
 // restoreInfo puts the configured options into the info of an activity that was scheduled with longer timeouts.
 func (o *original) restoreInfo(info *activity.Info) {
-	info.StartToCloseTimeout = cmp.Or(o.StartToClose, o.ScheduleToClose) // as the server does
+	info.StartToCloseTimeout = cmp.Or(o.StartToClose, o.ScheduleToClose) // Temporal applies the same default
 	info.ScheduleToCloseTimeout = o.ScheduleToClose
 	if info.RetryPolicy != nil {
 		policy := *info.RetryPolicy
@@ -91,8 +93,8 @@ func (o *original) hasNegativeOptions() bool {
 const reservedLockKey = "WithLock and WithLimit need temporal-redis 0.4 or newer"
 
 // reservedHoldKey is a Policy.LockKey that makes workers before version 0.6 reject the activities in and around
-// RunLocked and RunLimited, which they do not support. They find it in the header's policy, or in the policy that is
-// saved in named.
+// RunLocked and RunLimited, which they do not support. Those workers read the key from the header's Policy, or from
+// Named.LockKey.
 const reservedHoldKey = "RunLocked and RunLimited need temporal-redis 0.6 or newer"
 
 // reservedAwaitKey is a Policy.LockKey that makes workers before version 0.7 reject hold.AwaitActivity, which they
@@ -105,8 +107,9 @@ func (h callHeader) forOlderWorkers() callHeader {
 	if !h.CanceledSince.IsZero() {
 		h.Policy.Lock, h.Policy.LockKey = On, reservedAwaitKey
 	}
-	// The reserved key makes an older worker reject this step, even if that worker has a dynamic activity. A step of a
-	// hold has no policy that this could overwrite.
+	// The reserved key makes an older worker reject the activity that acquires or releases a hold, even if that worker
+	// has a dynamic activity. Such an activity has no lock policy of its own, so the overwritten fields need not be
+	// saved.
 	if h.Hold != nil {
 		h.Policy.Lock, h.Policy.LockKey = On, reservedHoldKey
 	}

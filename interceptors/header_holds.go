@@ -11,11 +11,11 @@ import (
 
 // holds is the part of the header for an activity inside RunLocked or RunLimited.
 type holds struct {
-	Inside []holdRef `json:"inside"` // the outermost first
-	// IsBounded is true if the release waits only for a minute once the activity is canceled. Its worker then has to
-	// cancel the code, even without heartbeats.
+	Inside []holdRef `json:"inside"` // the enclosing holds, outermost first
+	// IsBounded is true if the hold's release waits at most a minute for this activity after the activity is canceled.
+	// The worker then has to cancel the activity's context even if the activity sends no heartbeats.
 	IsBounded bool `json:"bounded,omitempty"`
-	// Canceled are the activities that have to close before the code of this one starts.
+	// Canceled lists the canceled activities that have to finish before this activity's code starts.
 	Canceled []cancellation `json:"canceled,omitempty"`
 	// HasOneAttempt is true if Canceled is not empty, and no retry would follow a timeout of the first attempt. The
 	// header has to say so, because the server leaves the retry policy out of eager tasks.
@@ -23,9 +23,11 @@ type holds struct {
 	// SkipsHeld is true if an interceptor, and not the workflow, has turned on Policy.Lock. If an enclosing RunLocked
 	// already holds that lock, the activity then skips it instead of failing.
 	SkipsHeld bool `json:"skips_held,omitempty"`
-	// OriginalRun is the id with which the run has started. After a reset, the activity's run has another.
+	// OriginalRun is the run id with which the workflow run started. If the activity's run id differs, the workflow was
+	// reset.
 	OriginalRun string `json:"run,omitempty"`
-	// Lock and LockKey are saved from the call's policy, where the header overwrites them (see reservedHoldKey).
+	// Lock and LockKey keep the original values of the call's policy, because forOlderWorkers overwrites them in the
+	// header's Policy (see reservedHoldKey).
 	Lock    Mode   `json:"lock,omitempty"`
 	LockKey string `json:"lock_key,omitempty"`
 }
@@ -40,9 +42,9 @@ func (h *holds) skips(lock string) bool {
 // headers, and as the result of the activity that acquires the hold.
 type holdRef struct {
 	Name    string     `json:"name"`
-	Permits int        `json:"places,omitempty"` // 0 for a lock
-	Number  string     `json:"number"`           // unique in the run
-	Grant   hold.Grant `json:"grant,omitzero"`   // zero until the workflow has seen it
+	Permits int        `json:"places,omitempty"` // the size of the limit; 0 for a lock
+	Number  string     `json:"number"`           // identifies the hold within its run
+	Grant   hold.Grant `json:"grant,omitzero"`   // zero until the acquiring activity has returned to the workflow
 }
 
 func (r holdRef) isLock() bool { return r.Permits == 0 }
@@ -77,9 +79,9 @@ func (r holdRef) heldAlready() error {
 // cancellation names canceled activities in a header. A workflow does not know their ids, so a cancellation stands for
 // all canceled activities of a type that have started since a given time. The times are on the Temporal server's clock.
 type cancellation struct {
-	Type  string    `json:"type,omitempty"` // "": any
+	Type  string    `json:"type,omitempty"` // the activity type; "" matches all types
 	Since time.Time `json:"since"`
-	Until time.Time `json:"until"` // nobody waits beyond this
+	Until time.Time `json:"until"` // when other activities stop waiting for the canceled ones
 }
 
 func (c cancellation) hasType(activityType string) bool {

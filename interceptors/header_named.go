@@ -12,11 +12,13 @@ import (
 // MaxNameBytes is the longest name of a lock or a limit.
 const MaxNameBytes = 256
 
-// named are the locks and limits that a call names. Contexts share the slices, so nobody changes them.
+// named lists the locks and limits that WithLock and WithLimit have set for an activity. Several contexts share the
+// slices, so the slices must not be modified.
 type named struct {
 	Locks  []string `json:"locks,omitempty"`
 	Limits []limit  `json:"limits,omitempty"`
-	// Lock and LockKey are saved from the call's policy, where the header overwrites them (see reservedLockKey).
+	// Lock and LockKey keep the original values of the call's policy, because forOlderWorkers overwrites them in the
+	// header's Policy (see reservedLockKey).
 	Lock    Mode   `json:"lock,omitempty"`
 	LockKey string `json:"lock_key,omitempty"`
 }

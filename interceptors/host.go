@@ -11,7 +11,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// Host owns the resources; package worker implements it.
+// Host provides the Resources that the interceptors use; package worker implements it.
 //
 // Programs do not need it: package worker provides it to the interceptors.
 type Host interface {
@@ -29,13 +29,13 @@ type Host interface {
 // Programs do not need it: package worker provides it to the interceptors.
 type Resources struct {
 	Store     redisstate.ConfigStore
-	Sessions  Sessions // nil: activities get no session
+	Sessions  Sessions // if nil, activities get no session
 	Locks     locking.LockManager
 	Publisher notifier.Publisher
 	// TemporalNamespace is the namespace in the key names; "" if the program has set the names itself.
 	TemporalNamespace string
 	// Health reports whether the Redis of the configs is available. LockHealth also requires a majority of the lock
-	// masters. If they are nil, each attempt finds out for itself.
+	// masters. If they are nil, an attempt notices an outage only when its own requests fail.
 	Health, LockHealth Availability
 	// GatedFor returned how long a task queue was not polled because of an outage.
 	//

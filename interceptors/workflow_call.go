@@ -17,22 +17,22 @@ type activityCall struct {
 	number  int64
 	isLocal bool
 
-	// These describe the call as the workflow's code has made it, and the future that the code has got.
+	// These fields describe the call as the workflow's code made it, and the future that was returned to that code.
 	activityType string
 	given        callHeader
 	future       workflow.Future // nil until the program's interceptors have returned
 
 	// These describe the call as it has reached the SDK, after the program's interceptors.
 	isSent    bool
-	scheduled sdkside.Future // nil if it is not sent, or a wrapper hides it
+	scheduled sdkside.Future // the SDK's future; nil before the call reaches the SDK, or if a wrapper hides the future
 
-	event       notifier.Event // without a status
+	event       notifier.Event // the fields that all status events of the call share
 	queue       string
 	isHidden    bool
 	isAnnounced bool
 }
 
-// newCall counts a call of the workflow's code.
+// newCall returns the activityCall for an activity that the workflow's code schedules, with the run's next call number.
 func newCall(ctx workflow.Context, run *workflowInbound, activityType string, isLocal bool) *activityCall {
 	run.calls++
 	c := &activityCall{run: run, number: run.calls, isLocal: isLocal, activityType: activityType}
@@ -41,14 +41,15 @@ func newCall(ctx workflow.Context, run *workflowInbound, activityType string, is
 	return c
 }
 
-// complete returns the whole header of a call. header has only the settings from the workflow's context.
+// complete adds the call number, the priority, the enclosing holds and the activity's options to header, which has only
+// the settings from the workflow's context.
 func (c *activityCall) complete(ctx workflow.Context, activityType string, header callHeader) callHeader {
 	options := &c.run.worker.options
 	policy := options.policy(activityType, header.Policy)
 	header.Call = c.number
 	header.Hidden = policy.Status != On
 	header.Priority = cmp.Or(workflow.GetActivityOptions(ctx).Priority.PriorityKey, workflow.GetInfo(ctx).Priority.PriorityKey)
-	if c.isLocal { // it cannot wait for Redis, and so checks no hold
+	if c.isLocal { // a local activity cannot wait for Redis, so it does not check the enclosing holds
 		return header
 	}
 	if around := scopeAround(ctx, activityType); around != nil {
@@ -66,8 +67,10 @@ func (c *activityCall) complete(ctx workflow.Context, activityType string, heade
 // because that would change the commands of running workflows. The activity's worker rejects what is invalid.
 func (c *activityCall) intercepted(ctx workflow.Context, activityType string) callHeader {
 	header, given := callHeaderOf(ctx, activityType), &c.given
-	if isOwn(activityType) && (header.Hold != nil || !header.CanceledSince.IsZero()) { // a step of a hold
-		// The interceptors of a later plugin get the call before newCall does, so given may have their settings too.
+	// This is one of the activities that RunLocked and RunLimited schedule themselves.
+	if isOwn(activityType) && (header.Hold != nil || !header.CanceledSince.IsZero()) {
+		// Drop the configs and locks that interceptors have added. They cannot be reset from c.given: the interceptors
+		// of a later plugin see the call before newCall does, so c.given may have their settings too.
 		header.Ref, header.Named = nil, nil
 		if activityType == hold.AcquireActivity {
 			header.Named = header.Hold.named()
@@ -76,7 +79,8 @@ func (c *activityCall) intercepted(ctx workflow.Context, activityType string) ca
 		header.Policy = Policy{Status: policy.Status, Pause: policy.Pause}
 		return c.complete(ctx, activityType, header)
 	}
-	if activityType == keepActivity { // it must not wait for the context's locks, during which the configs would expire
+	// KeepConfigs ignores the context's locks, because the configs could expire while it waits for them.
+	if activityType == keepActivity {
 		policy := given.Policy.over(header.Policy)
 		return c.complete(ctx, activityType, callHeader{Task: keepTask, Policy: Policy{Status: policy.Status, Pause: policy.Pause}})
 	}
@@ -86,7 +90,9 @@ func (c *activityCall) intercepted(ctx workflow.Context, activityType string) ca
 		return c.complete(ctx, activityType, header)
 	}
 	header.Named = scopeOf(ctx).withoutHeld(header.Named)
-	header.Policy = header.Policy.over(given.Policy) // an interceptor cannot read the call's policy, and must not drop its lock
+	// Merge the two policies. An interceptor cannot read the policy that the workflow has set, so its WithPolicy would
+	// otherwise drop the workflow's lock.
+	header.Policy = header.Policy.over(given.Policy)
 	header = c.complete(ctx, activityType, header)
 	if header.Holds != nil {
 		header.Holds.SkipsHeld = header.Policy.Lock != given.Policy.Lock || header.Policy.LockKey != given.Policy.LockKey
@@ -108,7 +114,8 @@ func (c *activityCall) describe(ctx workflow.Context, activityType string, heade
 	c.isHidden = header.Hidden
 }
 
-// publishPending publishes PENDING, once. A local activity has none: it starts immediately, in this worker.
+// publishPending publishes PENDING, once. A local activity is never PENDING, because it starts immediately, in this
+// worker.
 func (c *activityCall) publishPending(ctx workflow.Context) {
 	if c.isAnnounced || c.isHidden || c.isLocal {
 		return
@@ -136,7 +143,8 @@ func (c *activityCall) publishResult(ctx workflow.Context) {
 	c.run.publish(ctx, ev)
 }
 
-// isSelectable reports whether the workflow's code has got a future of the SDK. A Selector panics on a wrapper.
+// isSelectable reports whether the call's future can be added to a workflow.Selector. That is true only for the SDK's
+// own futures: a Selector panics on a future that an interceptor has wrapped.
 func (c *activityCall) isSelectable() bool {
 	_, isOfSDK := c.future.(sdkside.Future)
 	return isOfSDK

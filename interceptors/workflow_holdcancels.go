@@ -10,14 +10,16 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 )
 
-// cancelLog notes when a run cancels the activities inside its holds. The header of a later activity names them, and its
-// worker waits for them (activity_holdcanceled.go), so that a refund does not overtake its charge. No command depends on it.
+// cancelLog notes when a run cancels the activities inside its holds. The header of a later activity names them, and
+// its worker waits for them (activity_holdcanceled.go), so that a refund does not overtake its charge. No workflow
+// command depends on the log.
 //
-// A workflow may schedule 2,000 activities without blocking, and the SDK reports a deadlock after a second. So a new
-// activity looks at each context, and not at each activity, and equal cancellations are stored once.
+// A workflow may schedule 2,000 activities without blocking, and the SDK reports a deadlock after a second. To stay
+// fast, scheduling an activity checks each context for cancellation, instead of each earlier activity, and equal
+// cancellations are stored once.
 type cancelLog struct {
 	sdk  sdkside.Outbound // nil until watch is called
-	open []*cancelGroup   // oldest first
+	open []*cancelGroup   // the activities that have not ended yet, oldest first
 }
 
 // cancelGroup has consecutive activities whose contexts are canceled together.
@@ -26,7 +28,7 @@ type cancelGroup struct {
 	activities []sentActivity
 }
 
-// sentActivity is an activity inside a hold, as the SDK has got it.
+// sentActivity is an activity inside a hold that has passed all interceptors and reached the SDK.
 type sentActivity struct {
 	future       workflow.Future
 	scope        *scope
@@ -34,9 +36,9 @@ type sentActivity struct {
 	scheduled    time.Time
 }
 
-// watch starts the coroutine that updates the log, unless it is running. Call it only where another coroutine starts
-// too. The log's coroutine never unblocks and never ends, so the SDK then runs the other coroutines exactly as often as
-// without it, which replays depend on.
+// watch starts the coroutine that updates the log, unless it is running. Replays depend on how often the SDK runs the
+// workflow's coroutines, and starting a coroutine makes it run them all once more. So call watch only where another
+// coroutine starts anyway. The log's coroutine never unblocks and never ends, so it causes no further runs.
 func (l *cancelLog) watch(ctx workflow.Context, run *workflowInbound) {
 	if l.sdk != nil || inTestEnvironment(ctx) {
 		return
@@ -50,7 +52,8 @@ func (l *cancelLog) watch(ctx workflow.Context, run *workflowInbound) {
 	})
 }
 
-// add notes an activity if it is inside a hold. One whose context is canceled already never starts.
+// add starts to track an activity if it is inside a hold. It skips an activity whose context is already canceled,
+// because that activity never starts.
 func (l *cancelLog) add(ctx workflow.Context, activityType string, future workflow.Future) {
 	around := scopeAround(ctx, activityType)
 	if l.sdk == nil || around == nil || around.usesV06Rules || ctx.Err() != nil {

@@ -15,19 +15,20 @@ import (
 // This file tracks the activities and child workflows that start inside RunLocked or RunLimited, so that the release
 // can wait for them.
 //
-// The function gets the SDK's own futures, with the user's options. No other future is ready at the same moment for a
-// Selector, or decodes with the activity's data converter. But without WaitForCancellation such a future is ready as soon
-// as its activity is canceled, and the SDK hides the real end. So hold.AwaitActivity queries the server for that
+// The function that is passed to RunLocked gets the SDK's own futures, and its activities keep the user's options. A
+// substitute future would become ready at a different moment in a Selector, and would not decode with the activity's
+// data converter. But without WaitForCancellation, the SDK's future is ready as soon as its activity is canceled,
+// although the activity may still be running. So hold.AwaitActivity asks Temporal whether the activity has really ended
 // (activity_holdcanceled.go).
 
-// cancelGrace is how long a release waits for canceled activities and child workflows: a minute, which histories
-// record. Workers cancel the code of such activities within one activitytask.Round, so two rounds allow for one request
-// that fails.
+// cancelGrace is how long the release of a hold waits for canceled activities and child workflows. It is one minute,
+// and workflow histories record that value. A worker cancels the code of such an activity within one
+// activitytask.Round, so two rounds leave time for one failed request.
 const cancelGrace = 2*activitytask.Round + 10*time.Second
 
-// compensationRounds is how often the other coroutines may run after an error, before the release looks at what is
-// open. A coroutine that starts a compensation may first have to be woken by a chain of others, and each link of that
-// chain takes one round.
+// compensationRounds is how often the other coroutines may run after a hold's function has failed, before the release
+// checks which activities and child workflows are still open. A coroutine that starts a compensation may first have to
+// be woken by a chain of others, and each link of that chain takes one round.
 const compensationRounds = 8
 
 // inside tracks the activities and child workflows that the function of a hold has started, also in nested holds.
@@ -38,7 +39,8 @@ type inside struct {
 	nested    nestedHolds
 	hasFailed bool // the function has returned an error, and its context is canceled
 
-	// These keep a fan-out from taking quadratic time; see add.
+	// The fields below let add skip most checks for closed steps. Otherwise starting many activities would take
+	// quadratic time.
 	lastTask    int               // the length of history when the last step was added
 	unread      []workflow.Future // the futures of activities whose results have not been read
 	hasWrappers bool              // a program's interceptor has wrapped one of these futures
@@ -46,12 +48,12 @@ type inside struct {
 
 // step is an activity or a child workflow. Nested scopes share it.
 type step struct {
-	future workflow.Future // as the function has got it
-	call   *activityCall   // nil for a child
+	future workflow.Future // the future that was returned to the hold's function
+	call   *activityCall   // nil for a child workflow
 
 	hidesEnd    bool      // a canceled activity may keep running although its future is ready
-	scheduled   time.Time // set if hidesEnd is true
-	wasCanceled *bool     // set if hidesEnd is true, once the future is ready
+	scheduled   time.Time // when the activity was scheduled; used only if hidesEnd is true
+	wasCanceled *bool     // caches the result of readCancellation; nil until then
 
 	child     workflow.Context // the child workflow's context; nil for an activity
 	isBounded bool             // the step is a child workflow without WaitForCancellation
@@ -59,7 +61,7 @@ type step struct {
 	hadGrace bool // one release has already waited cancelGrace for it, so no other release waits
 }
 
-// hasClosed reports whether nothing is left to wait for. It does not block.
+// hasClosed reports whether a release no longer has to wait for the step. It does not block.
 func (s *step) hasClosed(ctx workflow.Context) bool {
 	return s.hadGrace || (s.future.IsReady() && !s.isCanceledActivity(ctx))
 }
@@ -74,9 +76,10 @@ func (s *step) isCanceledActivity(ctx workflow.Context) bool {
 	return *s.wasCanceled
 }
 
-// readCancellation reports whether the function gets a CanceledError from a future that is ready. Get of a program's
-// wrapper may have side effects, so it is called only for an activity that was canceled. That call has to stay: a wrapper
-// may replace the error, and the histories of version 0.7 then have no hold.AwaitActivity.
+// readCancellation reports whether the step's future, which must be ready, returns a CanceledError. If an interceptor
+// has wrapped the future, its Get may have side effects, so Get is skipped if the SDK's own future shows no
+// cancellation. Otherwise Get has to be called, because the wrapper may replace the error. Version 0.7 scheduled no
+// hold.AwaitActivity in that case, and its histories have to replay.
 func (s *step) readCancellation(ctx workflow.Context) bool {
 	if !s.call.isSelectable() && s.call.hasResultOfSDK() && !temporal.IsCanceledError(s.call.scheduled.Get(ctx, nil)) {
 		return false
@@ -84,7 +87,7 @@ func (s *step) readCancellation(ctx workflow.Context) bool {
 	return temporal.IsCanceledError(s.future.Get(ctx, nil))
 }
 
-// await waits until the future is ready, also after a cancellation.
+// await waits until the step's future is ready, even if ctx is canceled.
 func (s *step) await(ctx workflow.Context, run *workflowInbound) {
 	run.await(ctx, func() bool { return s.future.IsReady() || (s.call != nil && s.call.waitsForGet()) })
 	if !s.future.IsReady() {
@@ -94,7 +97,7 @@ func (s *step) await(ctx workflow.Context, run *workflowInbound) {
 
 func (s *step) isChild() bool { return s.child != nil }
 
-// track makes the releases of the scope and of those around it wait for a step.
+// track adds a step to this scope and to all enclosing scopes, so that their releases wait for the step.
 func (s *scope) track(ctx workflow.Context, started *step) {
 	for ; s != nil; s = s.outer {
 		s.inside.add(ctx, started)
@@ -104,7 +107,8 @@ func (s *scope) track(ctx workflow.Context, started *step) {
 	}
 }
 
-// add adds a step, and first forgets those that have closed, unless that can be left to the next workflow task.
+// add records a new step, after removing the steps that have closed. To save time, it removes them only once in each
+// workflow task, unless mustReadBefore requires more.
 func (in *inside) add(ctx workflow.Context, started *step) {
 	task := workflow.GetInfo(ctx).GetCurrentHistoryLength()
 	if task != in.lastTask || (in.mustReadBefore(started) && slices.ContainsFunc(in.unread, workflow.Future.IsReady)) {
@@ -119,10 +123,11 @@ func (in *inside) add(ctx workflow.Context, started *step) {
 // Those checks would make a large fan-out take quadratic time.
 const minFanOut = 64
 
-// mustReadBefore reports whether the futures of canceled activities have to be read before this step starts. Earlier
-// releases read them before each step, and the commands in their histories may depend on that. Get of a program's
-// wrapper may add commands. Get of the SDK only makes all coroutines run once more, as resultObserver.observe does
-// anyway for an activity with status events.
+// mustReadBefore reports whether Get has to be called on the futures of canceled activities before this step starts.
+// Earlier versions did so before each step, and replaying their histories may depend on it, because Get on an
+// interceptor's wrapper may add commands. Get on the SDK's own future only makes all coroutines run once more.
+// resultObserver.observe has the same effect for an activity with status events, so a large fan-out of such activities
+// can skip the calls.
 func (in *inside) mustReadBefore(started *step) bool {
 	isObserved := !started.isChild() && !started.call.given.Hidden
 	return in.hasWrappers || !isObserved || len(in.unread) < minFanOut
@@ -147,7 +152,7 @@ func (in *inside) noteUnread(s *step) {
 // an error of a hold's function does not cancel it either.
 type abandonedChild struct {
 	future  workflow.Future
-	follows workflow.Context // it is canceled with this context
+	follows workflow.Context // canceling this context cancels the child
 }
 
 // startChild starts a child workflow inside the scope.
@@ -179,8 +184,9 @@ func (s *scope) startChild(ctx workflow.Context, start func(workflow.Context) wo
 	return future
 }
 
-// withCancel returns the context of the function, and a function that cancels it after an error. Child workflows with
-// the close policy abandon are spared, and from then on are canceled only with the outer context.
+// withCancel returns the context for a hold's function, and onError, which cancels that context after the function has
+// failed. Child workflows with the close policy abandon are spared, and from then on are canceled only with the outer
+// context.
 func (in *inside) withCancel(outer workflow.Context) (_ workflow.Context, onError func()) {
 	inner, cancel := workflow.WithCancel(outer)
 	return inner, func() {
@@ -244,7 +250,7 @@ func (s *scope) awaitWithinGrace(ctx workflow.Context, steps []*step) {
 	activitiesHaveClosed := true
 	if oldest := slices.IndexFunc(steps, func(s *step) bool { return !s.isChild() }); oldest >= 0 {
 		query := workflow.WithValue(own, canceledKey, steps[oldest].scheduled)
-		query = workflow.WithValue(query, policyKey, Policy{Status: Off, Pause: Off}) // it needs no Redis
+		query = workflow.WithValue(query, policyKey, Policy{Status: Off, Pause: Off}) // hold.AwaitActivity does not use Redis
 		activitiesHaveClosed = workflow.ExecuteActivity(query, hold.AwaitActivity).Get(own, nil) == nil
 	}
 	allHaveClosed := func() bool {

@@ -7,14 +7,15 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// nestedHolds are the calls of RunLocked and RunLimited inside a hold, at any depth. Those in other coroutines may
-// still be open when the function fails. They have to release, and their callers may then compensate.
+// nestedHolds are the calls of RunLocked and RunLimited inside a hold, at any depth. Calls in other coroutines may
+// still be running when the outer hold's function fails. The outer release waits for them, so that they can release
+// their own holds, and their callers can run compensations.
 type nestedHolds struct {
 	open     []*scope
-	hasSteps bool // one of them has started a step during await
+	hasSteps bool // a nested hold has started an activity or child workflow during await
 }
 
-// nestedChange is the prefix of the change ids with which a run starts to wait for nested holds.
+// nestedChange is the prefix of the GetVersion change ids that turn on waiting for nested holds.
 const nestedChange = "temporal-redis-nested-hold-"
 
 func (n *nestedHolds) remove(s *scope) {

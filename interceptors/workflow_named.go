@@ -39,8 +39,8 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 // locks first, and holds no permit while it waits for a lock or another limit. Each call adds a limit, or replaces
 // the one with the same name.
 //
-// If some calls pass 10 and others pass 20, the former use only permits 1 to 10. So up to 20 activities run until
-// the last call with 20 has finished. `temporal-redis limits set` changes a limit for all calls.
+// If some calls pass 10 and others pass 20, the calls with 10 use only permits 1 to 10. So up to 20 activities run
+// until the last call with 20 has finished. `temporal-redis limits set` changes a limit for all calls.
 //
 // For a limit with a fixed name, such as a model provider's, prefer a task queue of its own with
 // worker.Options.QueueLimits: waiting then costs no requests to Temporal.

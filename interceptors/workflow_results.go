@@ -13,21 +13,23 @@ import (
 // resultObserver publishes the results of a run's activities when the run sees them. One coroutine waits for all of
 // them, so that they do not fill the run's stack trace.
 //
-// It must leave no trace in history. So it bypasses the program's interceptors, calls Get on none of their
-// wrappers, and selects on no channel, for which the SDK records a flag.
+// The observer must not affect the workflow's history. So it bypasses the program's interceptors, and never calls Get
+// on a future that they have wrapped. It also selects on no channel, because the SDK would record a flag in history for
+// that.
 type resultObserver struct {
-	pending []*activityCall   // in the order of the calls
-	wake    workflow.Settable // makes run look at pending again; nil unless run is active
-	woken   workflow.Future   // the future of wake
+	pending []*activityCall   // the calls whose results are not published yet, oldest first
+	wake    workflow.Settable // makes the method run check pending again; nil unless run is active
+	woken   workflow.Future   // becomes ready when wake is set
 
-	// unwatched are the calls whose status only an interceptor has turned on. Versions up to 0.7 started no coroutine for
-	// them, so starting one could break the replay of their histories. The results are published at the next call
-	// instead, or at the end of the run.
+	// unwatched are the calls whose status events were off in the workflow's code, but may be turned on by an
+	// interceptor. Versions up to 0.7 started no coroutine for them, so starting one could break the replay of their
+	// histories. The results are published at the next call instead, or at the end of the run.
 	unwatched []*activityCall
 }
 
 // observe publishes the result of a call when it arrives. It starts a coroutine for every call, although most end
-// immediately: a new one makes the SDK run all others once more, which the histories of released versions rely on.
+// immediately. Starting a coroutine makes the SDK run all other coroutines once more, and the histories of released
+// versions need that to replay.
 func (o *resultObserver) observe(ctx workflow.Context, call *activityCall) {
 	o.publishUnwatched(ctx)
 	if call.given.Hidden {
@@ -50,7 +52,7 @@ func (o *resultObserver) observe(ctx workflow.Context, call *activityCall) {
 	})
 }
 
-// run publishes the results of the selectable calls, until none is pending.
+// run publishes the results of the calls whose futures work in a Selector, until no such call is pending.
 func (o *resultObserver) run(ctx workflow.Context) {
 	for slices.ContainsFunc(o.pending, (*activityCall).isSelectable) {
 		o.woken, o.wake = workflow.NewFuture(ctx)
@@ -61,7 +63,8 @@ func (o *resultObserver) run(ctx workflow.Context) {
 			}
 		}
 		selector.Select(ctx)
-		// All results may arrive together, as after a cancellation. A Selector for each would take quadratic time.
+		// Publish all other ready results too. Many can arrive together, as after a cancellation, and building a new
+		// Selector for each would take quadratic time.
 		o.publishIf(ctx, func(call *activityCall) bool { return call.isSelectable() && call.future.IsReady() })
 	}
 	o.wake = nil

@@ -23,8 +23,9 @@ import (
 //		... // activities, timers, child workflows
 //	})
 //
-// It is the lock of [WithLock], and the workflow waits for it in the same line. The lock survives deploys, dead workers
-// and outages of Redis. If the workflow closes without a release, a waiter frees the lock within 90 s.
+// [WithLock] with the same name refers to the same lock, and workflows and activities wait for it in the same line. The
+// lock survives deploys, dead workers and outages of Redis. If the workflow closes without a release, a waiter frees
+// the lock within 90 s.
 //
 // RunLocked does not change the options or the futures of fn's activities. When fn returns:
 //   - After nil, the lock is released once the activities that fn started have finished. The release does not wait for
@@ -95,11 +96,13 @@ func runHolding(ctx workflow.Context, ref holdRef, fn func(workflow.Context) err
 //
 //workflowcheck:ignore
 func (i *workflowInbound) nextHoldNumber(ctx workflow.Context) string {
-	if i == nil { // see requirePlugin
+	if i == nil { // the worker lacks the plugin; requirePlugin handles that
 		return ""
 	}
 	i.worker.logIfNoActivities(workflow.GetInfo(ctx).TaskQueueName)
-	if inTestEnvironment(ctx) { // all its runs have the same id, and none is replayed
+	// In a test environment, runs share a run id, so a counter would not be unique. A random value is safe, because
+	// tests do not replay.
+	if inTestEnvironment(ctx) {
 		return rand.Text()
 	}
 	i.holds++
@@ -131,8 +134,9 @@ func (s *scope) chooseRules(ctx workflow.Context) (activityID string) {
 	return change
 }
 
-// requirePlugin fails the workflow task on a worker without the plugin, unless it only replays. After an error the
-// workflow would continue, with a history that a worker with the plugin cannot replay.
+// requirePlugin panics on a worker without the plugin, which fails the workflow task. It does nothing during a replay.
+// Returning an error instead would let the workflow continue, and write a history that a worker with the plugin cannot
+// replay.
 func (s *scope) requirePlugin(ctx workflow.Context) {
 	if s.run == nil && !workflow.IsReplaying(ctx) {
 		panic("RunLocked and RunLimited need the temporal-redis plugin; give it to the worker's client, or use package testsuite in a test")
@@ -169,10 +173,10 @@ type scope struct {
 	// of the function cancels nothing.
 	usesV06Rules bool
 
-	function     workflow.Context // nil until the function starts
+	function     workflow.Context // the context of the hold's function; nil until the function starts
 	inside       inside
 	hasEnded     bool                   // the release has been scheduled
-	afterRelease func(workflow.Context) // may be nil
+	afterRelease func(workflow.Context) // called after the release, if not nil
 }
 
 func scopeOf(ctx workflow.Context) *scope {
@@ -180,7 +184,8 @@ func scopeOf(ctx workflow.Context) *scope {
 	return s
 }
 
-// joinOuter makes the scopes around this one wait for it after an error, until leaveOuter.
+// joinOuter registers s with all enclosing scopes, until leaveOuter is called. If the function of such a scope fails,
+// its release waits for s.
 func (s *scope) joinOuter() {
 	for outer := s.outer; outer != nil; outer = outer.outer {
 		outer.inside.nested.open = append(outer.inside.nested.open, s)
@@ -201,9 +206,9 @@ func (s *scope) outermost() *scope {
 	return s
 }
 
-// outermostOrdered returns the outermost scope whose new activities wait for its canceled ones, or nil. A permit gives
-// no exclusive access, so under a limit only compensations wait: those that follow the cancellation of the whole
-// function.
+// outermostOrdered returns the outermost scope in which a new activity has to wait for canceled activities to finish,
+// or nil. That always applies inside RunLocked. A permit gives no exclusive access, so inside RunLimited it applies
+// only after the function's whole context was canceled, when new activities are compensations.
 func (s *scope) outermostOrdered() (ordered *scope) {
 	for ; s != nil; s = s.outer {
 		if s.ref.isLock() || s.function.Err() != nil {
@@ -222,8 +227,8 @@ func scopeAround(ctx workflow.Context, activityType string) *scope {
 	return scopeOf(ctx)
 }
 
-// acquire waits for the hold. After a cancellation it returns immediately, since the release ends the claim whether
-// or not the activity has got something.
+// acquire runs the activity that acquires the hold, and waits for it. If ctx is canceled, acquire returns immediately.
+// That leaks nothing, because the release that follows frees any lock or permit that the activity has acquired.
 func (s *scope) acquire(ctx workflow.Context) error {
 	options := s.ownOptions(ctx)
 	options.ActivityID = s.chooseRules(ctx)
@@ -253,8 +258,8 @@ func (s *scope) acquire(ctx workflow.Context) error {
 	return err
 }
 
-// runFunction runs the function. If it panics and the workflow recovers, another coroutine releases the hold. If the
-// workflow does not recover, its task fails before that coroutine starts.
+// runFunction calls fn inside the hold. If fn panics and the workflow recovers, another coroutine releases the hold. If
+// the workflow does not recover, its task fails before that coroutine starts.
 func (s *scope) runFunction(ctx workflow.Context, fn func(workflow.Context) error) error {
 	s.requirePlugin(ctx)
 	inner, onError := ctx, func() {}
@@ -283,7 +288,8 @@ func (s *scope) runFunction(ctx workflow.Context, fn func(workflow.Context) erro
 	return err
 }
 
-// release waits for what the function has left open, and then releases the hold.
+// release waits for the activities and child workflows that must finish first (see awaitInside), and then releases the
+// hold.
 func (s *scope) release(ctx workflow.Context) error {
 	s.awaitInside(ctx)
 	s.hasEnded = true
@@ -299,18 +305,20 @@ func (s *scope) release(ctx workflow.Context) error {
 	return err
 }
 
-// ownTimeout is the start-to-close timeout of the activities that acquire and release, and so how long a worker that
-// dies with one delays the next holder. Their waits do not count.
+// ownTimeout is the start-to-close timeout of the activities that acquire and release a hold. If a worker dies while it
+// runs one of them, the next holder is delayed by this long. Time spent waiting for the lock or for Redis does not
+// count against the timeout.
 const ownTimeout = 30 * time.Second
 
-// ownOptions returns the options of the hold's own activities.
+// ownOptions returns the options of the activities that RunLocked and RunLimited schedule themselves.
 func (s *scope) ownOptions(ctx workflow.Context) workflow.ActivityOptions {
 	return workflow.ActivityOptions{
 		TaskQueue:           workflow.GetInfo(ctx).TaskQueueName,
 		StartToCloseTimeout: ownTimeout,
 		RetryPolicy:         &temporal.RetryPolicy{InitialInterval: time.Second, BackoffCoefficient: 1},
-		Priority:            temporal.Priority{PriorityKey: 1}, // before the waiters on the same task queue
-		Summary:             s.ref.Name,
+		// The highest priority lets a release overtake the activities on the same task queue that wait for the lock.
+		Priority: temporal.Priority{PriorityKey: 1},
+		Summary:  s.ref.Name,
 	}
 }
 
@@ -321,7 +329,8 @@ func (s *scope) ownContext(ctx workflow.Context, options workflow.ActivityOption
 	return workflow.WithActivityOptions(own, options), cancel
 }
 
-// withoutSettings hides what a workflow has set for its own activities, with this package or by creating a session.
+// withoutSettings is a context that hides the settings of this package, such as WithLock, and the SDK's session. They
+// are meant for the workflow's activities, and must not apply to those that acquire and release a hold.
 type withoutSettings struct{ workflow.Context }
 
 func (c withoutSettings) Value(key any) any {
@@ -334,7 +343,8 @@ func (c withoutSettings) Value(key any) any {
 	return value
 }
 
-// admit returns an error if a call inside the scope must not be made. wanted may be nil.
+// admit returns an error if this scope or an enclosing one has already ended, or already holds one of the wanted locks
+// or limits. wanted may be nil.
 func (s *scope) admit(wanted *named) error {
 	for ; s != nil; s = s.outer {
 		switch {
@@ -347,7 +357,8 @@ func (s *scope) admit(wanted *named) error {
 	return nil
 }
 
-// withoutHeld returns the locks and limits that neither the scope nor those around it hold, or nil.
+// withoutHeld returns wanted without the locks and limits that this scope or an enclosing one already holds. It returns
+// nil if none are left.
 func (s *scope) withoutHeld(wanted *named) *named {
 	if s == nil || wanted == nil {
 		return wanted
@@ -364,7 +375,8 @@ func (s *scope) withoutHeld(wanted *named) *named {
 	return s.outer.withoutHeld(&left)
 }
 
-// holds returns what an activity inside the scope has to check, or nil.
+// holds returns the header field that lists the holds of this scope and all enclosing ones, so that an activity's
+// worker can check them. It returns nil if s is nil.
 func (s *scope) holds(ctx workflow.Context) *holds {
 	if s == nil {
 		return nil

@@ -35,7 +35,8 @@ func (o *workflowOutbound) ExecuteActivity(ctx workflow.Context, activityType st
 		return o.Next.ExecuteActivity(ctx, activityType, args...)
 	})
 	if around != nil {
-		hidesEnd := call.given.Holds.IsBounded && !inTestEnvironment(ctx) // a test environment closes an activity when it is canceled
+		// In a test environment, an activity closes as soon as it is canceled, so its future does show its end.
+		hidesEnd := call.given.Holds.IsBounded && !inTestEnvironment(ctx)
 		around.track(ctx, &step{future: call.future, call: call, hidesEnd: hidesEnd, scheduled: workflow.Now(ctx)})
 	}
 	// If an interceptor has delayed the call, it is not PENDING yet.

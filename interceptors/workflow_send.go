@@ -10,9 +10,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 )
 
-// sender sees the activities of a run after the program's interceptors. It corrects the header, and notes the SDK's
-// future. It must not affect the workflow's commands, or the histories of versions up to 0.7, which had no sender,
-// would not replay.
+// sender sees the activities of a run after the program's interceptors. It updates the header with the settings that
+// those interceptors have changed, and records the SDK's future. It must not affect the workflow's commands, or the
+// histories of versions up to 0.7, which had no sender, would not replay.
 type sender struct {
 	interceptor.WorkflowOutboundInterceptorBase
 	run *workflowInbound
@@ -50,7 +50,7 @@ func (s *sender) ExecuteLocalActivity(ctx workflow.Context, activityType string,
 
 func (s *sender) send(ctx workflow.Context, activityType string, isLocal bool, next scheduler) workflow.Future {
 	call := passageOf(ctx).call
-	if call == nil { // an interceptor's own activity, which has no number
+	if call == nil { // an interceptor has scheduled this activity itself, so it has no call number
 		call = &activityCall{run: s.run}
 	}
 	call.isLocal = isLocal
@@ -88,8 +88,9 @@ func (s *sender) inTestEnvironment(header *callHeader, activityType string, next
 	return func(ctx workflow.Context) workflow.Future { return untilCounted(ctx, s.run, acquired, next) }
 }
 
-// withSetting returns a context with a setting for the header. If only the worker has the plugin, the client's
-// interceptors come after the sender, so their settings have to correct the header themselves.
+// withSetting returns a context with a setting, such as a lock, for the headers of activities. Normally sender writes
+// the final header. But if the plugin is only on the worker, the client's interceptors run after sender. When one of
+// them adds a setting, withSetting rewrites the header itself.
 func withSetting(ctx workflow.Context, key workflowKey, value any) workflow.Context {
 	ctx = workflow.WithValue(ctx, key, value)
 	p := passageOf(ctx)

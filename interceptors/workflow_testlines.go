@@ -11,14 +11,16 @@ import (
 // testLines has the workflows of a test environment that wait for holds, in their order. One goroutine at a time runs
 // all workflows of an environment, so one of them can wake another by canceling its timer.
 type testLines struct {
-	mu      sync.Mutex // the coroutines of a closed workflow end on other goroutines
+	// mu is needed because the coroutines of a closed workflow exit on other goroutines, and remove their waiters
+	// there.
+	mu      sync.Mutex
 	waiters []*testWaiter
 }
 
-// testWaiter is an activity that is scheduled until it is not requeued.
+// testWaiter represents an activity in a test environment that is scheduled again after each requeue.
 type testWaiter struct {
 	lines *testLines
-	wants *holdRef // nil: it joins no line
+	wants *holdRef // the hold that the activity acquires; if nil, the waiter joins no line
 	wake  workflow.CancelFunc
 }
 
@@ -68,7 +70,7 @@ func (w *testWaiter) leave() (wasFirst bool) {
 	return wasFirst
 }
 
-// first returns the first waiter for the lock or limit that like names, or nil.
+// first returns the first waiter that wants the same lock or limit as the given hold, or nil.
 func (l *testLines) first(like *holdRef) *testWaiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,7 +91,7 @@ func (l *testLines) wakeFirst(like *holdRef) {
 		return
 	}
 	defer func() {
-		if recover() != nil { // its workflow has just closed
+		if recover() != nil { // wake panics if the waiter's workflow has just closed, so wake the next waiter
 			first.leave()
 			l.wakeFirst(like)
 		}

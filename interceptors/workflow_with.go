@@ -18,12 +18,12 @@ const (
 	taskKey
 	policyKey
 	namedKey
-	scopeKey    // inside RunLocked and RunLimited
-	ownHoldKey  // in the context of the activities that acquire and release their holds
-	aroundKey   // in the context of the activity that acquires a nested hold
-	canceledKey // in the context of the activity that waits for canceled activities
+	scopeKey    // the *scope of the enclosing RunLocked or RunLimited
+	ownHoldKey  // the holdRef that an activity acquires or releases
+	aroundKey   // the enclosing holds, for the activity that acquires a nested hold
+	canceledKey // callHeader.CanceledSince, for the activity that waits for canceled activities
 	runKey      // see runOf
-	passageKey  // in the context that the program's interceptors get for a call
+	passageKey  // the passage that identifies a call while the program's interceptors handle it
 )
 
 // WithConfig gives the config of ref to the activities that are scheduled with the returned

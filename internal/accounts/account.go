@@ -105,8 +105,8 @@ func (a *account) noteRetry(t *ticket, returnsAt time.Time) {
 	}
 }
 
-// correct updates the account with what a response has shown, and warns if the account is out of credit. It returns
-// what is known about the cause if the response is a rejection, and the updated state.
+// correct updates the account from a response's status and rate-limit headers, and warns if the account is out of
+// credit. It returns what is known about the cause if the response is a rejection, and the updated state.
 func (a *account) correct(c correction) (verdict, state) {
 	if c.limitsParallel {
 		a.limitsParallel.Store(true)

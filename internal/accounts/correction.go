@@ -66,8 +66,8 @@ type verdict struct {
 	refill time.Duration
 }
 
-// apply updates the state s with what the response has shown. It corrects the buckets, and may pause the account or
-// change its request rate.
+// apply updates the state s from the response's status and rate-limit headers. It corrects the buckets, and may pause
+// the account or change its request rate.
 func (c correction) apply(s *state) verdict {
 	defer s.setInterval()
 	if c.isCatchUp {

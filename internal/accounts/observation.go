@@ -200,7 +200,7 @@ func (o observation) fellTooLittle(b bucket) bool {
 	return leastFall >= least && o.Limit-o.Remaining < leastFall/2
 }
 
-// kindOf decides how a bucket refills, from its previous kind and from what this response shows.
+// kindOf decides how a bucket refills, from its previous kind and from the limit that this response reports.
 func (o observation) kindOf(b bucket, isNew bool) kind {
 	namesTimes := o.explainsRejection() && o.retryAfter > 0 && o.Reset.Seconds > resetToleranceSeconds
 	needsWholeReset := namesTimes && o.retryAfter >= o.Reset.Seconds-resetToleranceSeconds && o.need() < b.Limit/2

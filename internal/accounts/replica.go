@@ -20,8 +20,8 @@ const (
 	slowTake = 5 * time.Millisecond
 	// opTimeout is the timeout of an operation in Redis.
 	opTimeout = 2 * time.Second
-	// minWriteInterval is the shortest time between two writes in which a process updates one account in Redis with
-	// what responses have reported.
+	// minWriteInterval is the shortest time between two writes of an account's state to Redis by one process. Responses
+	// that arrive in between are written together.
 	minWriteInterval = 20 * time.Millisecond
 )
 
@@ -40,7 +40,7 @@ type replica struct {
 	unwritten  []correction // These corrections are applied to own, but not yet written to Redis.
 	needsMerge bool         // own has changed without Redis, and has to be merged into the state in Redis.
 	isWriting  bool
-	isWaiting  bool      // Redis has told the last request that polled to wait.
+	isWaiting  bool      // The last reply from Redis told a request of this process to wait.
 	lostAt     time.Time // lostAt is when this process last noticed that the state in Redis was deleted and created anew.
 }
 
@@ -147,8 +147,8 @@ func (r *replica) takeInRedis(h head) (isGranted bool, _ snapshot, ok bool) {
 	}
 }
 
-// correct updates the account with what one response has shown. It changes the in-memory state immediately, and the
-// state in Redis in the background.
+// correct updates the account from one response's status and rate-limit headers. It changes the in-memory state
+// immediately, and the state in Redis in the background.
 func (r *replica) correct(c correction) (v verdict, after state) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -326,8 +326,9 @@ func (r *replica) change(change func(*state)) {
 	r.own = snapshot{state: next, at: time.Now()}
 }
 
-// isOvertaken reports whether a newer reply of Redis has arrived just before this one. After takeTimeout, a reply with
-// fewer requests means instead that a failover has lost them.
+// isOvertaken reports whether a reply from Redis arrived out of order: it counts fewer granted requests than the state
+// in r.shared, which arrived just before. If r.shared is older than takeTimeout, the lower count means instead that a
+// failover has lost writes, so the reply is current.
 func (r *replica) isOvertaken(reply state) bool {
 	known := &r.shared.state
 	isSameVersion := reply.Epoch == known.Epoch && reply.Version == known.Version
@@ -338,7 +339,9 @@ func (r *replica) isOvertaken(reply state) bool {
 // r.unwritten applied on top. But r.own is kept if it has changes that still have to be merged into Redis.
 func (r *replica) adopt(reply snapshot) {
 	if r.isOvertaken(reply.state) {
-		reply = r.shared // A state that lacks the latest requests could not record their rejections.
+		// Keep the newer state. The older one lacks the latest requests, so their rejections could not be recorded in
+		// it.
+		reply = r.shared
 	}
 	if known := r.shared.state.Epoch; known != 0 && known != reply.state.Epoch {
 		r.lostAt = reply.at

@@ -10,14 +10,16 @@
 //	   |                    | Requeue: its turn is far off, or it has waited for long enough
 //	   +---- in Temporal <--+
 //
-// A waiter stays if its turn is expected within the horizon. The others are requeued with a delay that brings them
-// back shortly before their turn. They keep their position meanwhile, so that later arrivals get longer delays.
+// A waiter stays in the worker if its turn is expected within Options.Horizon. The others are requeued with a delay
+// that brings them back shortly before their turn. They keep their position meanwhile, so that later arrivals get
+// longer delays.
 //
 // # The estimate
 //
-// A line moves at permits ÷ mean hold time. That is deliberately too high if other workers share the permits: an
-// activity that returns early is requeued again, but one that returns late leaves permits idle. Observed throughput
-// is unsuitable, because idle permits lower it, which lengthens the delays, which idles more permits.
+// The speed of a line is estimated as the number of permits divided by the mean time for which one is held. The
+// estimate is deliberately too high if other workers share the permits: an activity that returns early is requeued
+// again, but one that returns late leaves permits idle. Observed throughput is unsuitable, because idle permits lower
+// it, which lengthens the delays, which idles more permits.
 //
 // The estimate is too low when a stuck lock is released or a limit is raised. Requeued waiters then reach the
 // front long before they are due, and the line wakes them. It is also too low when waiters that it counts have been
@@ -26,5 +28,5 @@
 //
 // # Not for
 //
-// An order over several workers: each knows only its own waiters. Package locking orders the workers.
+// Ordering the waiters of several workers: each worker knows only its own waiters. Package locking orders the workers.
 package waitlist

@@ -18,16 +18,16 @@ const (
 	lateness = 5 * time.Second
 )
 
-// line has the waiters of one name. Lines.mu guards it.
+// line is the queue of this worker's activities that wait for one lock or limit. Lines.mu guards it.
 type line struct {
-	present    []*Ticket // in the worker, in their order
-	requeued   []*Ticket // in Temporal, in their order
-	emptySince time.Time // when the last waiter left the worker, or the last probe
-	blocker    any       // see Ticket.Block; nil if the name may be free
+	present    []*Ticket // the waiters that are in the worker, sorted with byTurn
+	requeued   []*Ticket // the waiters that were returned to Temporal, sorted with byTurn
+	emptySince time.Time // when present became empty, or when probe last looked for a waiter to wake
+	blocker    any       // why the first waiter waits (see Ticket.Block); nil if the lock or a permit may be free
 
-	permits int           // 1 for a lock
+	permits int           // the size of the limit; 1 for a lock
 	meanUse time.Duration // moving mean of the times from grant to release; 0 before the first release
-	movedAt time.Time     // the last grant or release, or when the line was created
+	movedAt time.Time     // the time of the last grant or release, or else of the line's creation
 }
 
 func byTurn(a, b *Ticket) int {
@@ -78,9 +78,9 @@ func (l *line) near(o Options, now time.Time) int {
 	return min(max(int(o.Horizon/l.turnTime(now)), o.MinNear), maxNear)
 }
 
-// delay returns the requeue delay of a waiter with this many ahead of it. It should return when it is halfway
-// through the waiters that stay in the worker, and 10% early. One at the front returns after a quarter of a hold
-// time.
+// delay returns the requeue delay for a waiter that has the given number of waiters ahead of it. The waiter should
+// return when only near/2 waiters are left ahead, so the delay is 90% of the expected time until then. A waiter that is
+// already at the front returns after a quarter of useTime.
 func (l *line) delay(ahead int, o Options, now time.Time) time.Duration {
 	const maxAtFront = 15 * time.Second
 	turns := float64(ahead - l.near(o, now)/2)

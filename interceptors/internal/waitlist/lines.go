@@ -12,21 +12,21 @@ import (
 
 // Options determine how many waiters stay in the worker.
 type Options struct {
-	// Horizon is the time within which the turn of a waiter has to be expected.
+	// Horizon is how soon a waiter's turn has to be expected for the waiter to stay in the worker.
 	Horizon time.Duration
 	// MinNear is the number of waiters of a line that stay even if their turn is further off.
 	MinNear int
-	// MaxPresent bounds the waiters of all lines together.
+	// MaxPresent is how many waiters may stay in the worker, over all lines.
 	MaxPresent int
 }
 
 // Name identifies a line. Calls that give a limit different sizes do not wait for each other.
 type Name struct {
 	Name    string
-	Permits int // 0 for a lock
+	Permits int // the size of the limit; 0 for a lock
 }
 
-// Waiter is what determines the position of an activity.
+// Waiter has the properties of an activity that determine its position in a line.
 type Waiter struct {
 	Priority  int // lower comes first
 	Scheduled time.Time
@@ -40,7 +40,7 @@ type Lines struct {
 
 	mu        sync.Mutex
 	byName    map[Name]*line
-	present   int  // waiters of all lines
+	present   int  // the number of waiters in the worker, over all lines
 	reviewing bool // a timer will call review
 }
 
@@ -66,7 +66,7 @@ func (ls *Lines) Join(name Name, w Waiter) *Ticket {
 	return t
 }
 
-// Backlog returns how many waiters a name has for each of its permits.
+// Backlog returns the number of waiters for a lock or limit, divided by its number of permits.
 func (ls *Lines) Backlog(name Name) float64 {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -77,7 +77,7 @@ func (ls *Lines) Backlog(name Name) float64 {
 	return float64(len(l.present)+len(l.requeued)) / float64(l.permits)
 }
 
-// Released reports that an activity has held a lock or permit for this long.
+// Released records how long an activity held a lock or permit, to update the estimated speed of the line.
 func (ls *Lines) Released(name Name, held time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -93,7 +93,7 @@ func (ls *Lines) Released(name Name, held time.Duration) {
 	ls.wakeLate(l)
 }
 
-// concurrentWakes limits the requests of HandBack.
+// concurrentWakes is how many waiters HandBack wakes concurrently.
 const concurrentWakes = 16
 
 // HandBack wakes the requeued waiters, for a worker that has stopped: no other worker knows of them, and so none would
@@ -117,7 +117,8 @@ type pendingWake struct {
 	position int
 }
 
-// takeWakes returns the waiters that are worth waking, by their position. The lines no longer wake them.
+// takeWakes returns the requeued waiters that are not about to return anyway, sorted by their position in line. It
+// clears all wake functions, so that no waiter is woken twice.
 func (ls *Lines) takeWakes() (wakes []pendingWake) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -136,7 +137,8 @@ func (ls *Lines) takeWakes() (wakes []pendingWake) {
 // reviewEvery is the interval at which lines with requeued waiters are reviewed.
 const reviewEvery = time.Second
 
-// review forgets the waiters that have returned to other workers, and wakes those that are late.
+// review forgets the requeued waiters that are overdue, because they have probably returned to other workers. It also
+// wakes the waiters that would otherwise return too late for their turn.
 func (ls *Lines) review() {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -149,8 +151,8 @@ func (ls *Lines) review() {
 	}
 }
 
-// forgetRun removes all requeued waiters of a run after one of them is found to be gone. They are usually canceled
-// together, and any others return when they are due.
+// forgetRun removes all requeued waiters of a workflow run from a line, after one of them turned out to be canceled or
+// closed. The activities of a run are usually canceled together. One that was not still returns after its delay.
 func (ls *Lines) forgetRun(name Name, run string) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

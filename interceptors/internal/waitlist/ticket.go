@@ -7,8 +7,8 @@ import (
 
 // Ticket is the position of one attempt in a line.
 type Ticket struct {
-	// Memo belongs to the caller. Join copies it from the activity's last attempt, if that was requeued from this
-	// line.
+	// Memo is any text that the caller wants to keep across a requeue. Join copies it from the activity's last attempt,
+	// if that was requeued from this line.
 	Memo string
 
 	lines   *Lines
@@ -17,11 +17,12 @@ type Ticket struct {
 	waiter  Waiter
 	changed chan struct{}
 
-	// Lines.mu guards these, which Requeue and OnWake set.
+	// due is when a requeued waiter is expected to return, and wake makes it return earlier. Requeue and OnWake set
+	// these fields, and Lines.mu guards them.
 	due  time.Time
 	wake WakeFunc
 
-	parkedFor any // see Park; Lines.mu guards it
+	parkedFor any // the blocker that was passed to Park, or nil; Lines.mu guards it
 }
 
 // WakeFunc makes a requeued waiter return early. It must not block, and returns the waiter's new due time. It calls
@@ -30,10 +31,10 @@ type WakeFunc func(due time.Time, done func(isGone bool)) time.Time
 
 // Turn is the state of a ticket at one moment.
 type Turn struct {
-	IsFirst bool // it is the first of the waiters that are in the worker
-	Blocker any  // what the first waiter has passed to Block; nil if the name may be free
-	Ahead   int  // waiters before this one, including those in Temporal
-	Length  int  // all waiters of the line
+	IsFirst bool // this waiter is the first of those in the worker
+	Blocker any  // why the first waiter waits (see Block); nil if the lock or a permit may be free
+	Ahead   int  // the number of waiters before this one, including requeued ones
+	Length  int  // the number of all waiters in the line
 
 	IsFar bool          // the waiter should not stay in the worker
 	Delay time.Duration // the retry delay to use if it is requeued now
@@ -87,7 +88,7 @@ func (t *Ticket) Block(blocker any, permits int) {
 
 // Park reports a blocker like Block, for a waiter that keeps its position while it waits for something else. The
 // blocker applies whenever that waiter is the first, even if another waiter has overtaken it meanwhile and has found
-// the name free.
+// the lock or a permit free.
 func (t *Ticket) Park(blocker any, permits int) {
 	t.Block(blocker, permits)
 	t.lines.mu.Lock()
@@ -95,8 +96,8 @@ func (t *Ticket) Park(blocker any, permits int) {
 	t.parkedFor = blocker
 }
 
-// Granted reports that the waiter has got the lock or permit. If it did not have to wait for Redis to grant it, more
-// may be free.
+// Granted records that the waiter has acquired the lock or permit. immediately means that Redis granted it without a
+// wait. More permits may then be free, so the line no longer counts as blocked.
 func (t *Ticket) Granted(immediately bool) {
 	t.lines.mu.Lock()
 	defer t.lines.mu.Unlock()
@@ -125,7 +126,8 @@ func (t *Ticket) Requeue(delay time.Duration) {
 	t.lines.keepOrForget(t.name, t.line)
 }
 
-// OnWake sets the function that wakes a requeued waiter, and the delay that Temporal has got for it.
+// OnWake sets the function that wakes a requeued waiter, and the retry delay after which Temporal delivers the activity
+// otherwise.
 func (t *Ticket) OnWake(delay time.Duration, wake WakeFunc) {
 	t.lines.mu.Lock()
 	defer t.lines.mu.Unlock()
@@ -146,7 +148,8 @@ func (t *Ticket) wakeUp() {
 
 func (t *Ticket) leave() {
 	l := t.line
-	at := slices.Index(l.present, t) // two attempts of an activity may be present, if the first has timed out
+	// Search by pointer, because two attempts of one activity may be in the line if the first has timed out.
+	at := slices.Index(l.present, t)
 	l.present = slices.Delete(l.present, at, at+1)
 	t.lines.present--
 	if len(l.present) == 0 {

@@ -1,5 +1,5 @@
-// Package configctx has the context keys with which the packages of this module pass on what an attempt needs for its
-// config.
+// Package configctx has the context keys under which the packages of this module pass an attempt's config, and the
+// timeout for loading it.
 package configctx
 
 // Own is the context key of the attempt's private copy of its redisstate.Config, whose decoded values no other

@@ -21,7 +21,8 @@ import (
 const (
 	AcquireActivity = "temporal-redis.AcquireHold"
 	ReleaseActivity = "temporal-redis.ReleaseHold"
-	// AwaitActivity comes before a release if activities inside were canceled, and waits until they have closed.
+	// AwaitActivity runs before the release of a hold if activities inside the hold were canceled. It waits until they
+	// have closed.
 	AwaitActivity = "temporal-redis.AwaitCanceled"
 )
 
@@ -34,10 +35,10 @@ type Claim struct {
 // Grant identifies the lock or permit that a claim has acquired. It is part of the result of AcquireActivity, so its
 // JSON never changes.
 type Grant struct {
-	Permit int    `json:"permit,omitempty"` // 0 for a lock
+	Permit int    `json:"permit,omitempty"` // the number of the permit; 0 for a lock
 	Token  string `json:"token"`
 	Fence  uint64 `json:"fence"`
-	At     int64  `json:"at"` // in microseconds, on the clock of the worker that got it
+	At     int64  `json:"at"` // the time of the grant in Unix microseconds, on the acquiring worker's clock
 }
 
 // Age returns the time since the grant.
@@ -52,7 +53,7 @@ type Run struct {
 	RunID       string `json:"run"`
 }
 
-// Holder is a hold that at least one master has.
+// Holder describes a hold that is stored on at least one lock master.
 type Holder struct {
 	Grant
 	Run Run
@@ -70,36 +71,40 @@ var (
 // Store keeps holds on the lock masters. Lease is *locking.Lease. After an outage, each call may be repeated.
 // private.Of returns the Store of a *locking.Manager.
 type Store[Lease any] interface {
-	// Keep turns a lease into the hold of a claim. The lease ends in any case. It returns ErrNotHeld if the lease was
-	// lost or the claim has ended. After an outage the hold may exist; see Find.
+	// Keep converts a process's lease into a hold that belongs to the claim c. The lease ends even if Keep fails. Keep
+	// returns ErrNotHeld if the lease was lost or the claim was already released. If Keep fails because of an outage,
+	// the hold may still have been created; use Find to check.
 	Keep(ctx context.Context, lease Lease, c Claim, by Run) (Grant, error)
-	// Find returns what an earlier Keep has got, and renews it. Errors: ErrNotHeld, ErrEnded.
+	// Find returns the grant that an earlier Keep has stored for the claim, and renews the hold. It returns ErrNotHeld
+	// if there is no such hold, and ErrEnded if the workflow has released it.
 	Find(ctx context.Context, c Claim) (Grant, error)
-	// Check renews a hold, or returns ErrNotHeld. The lease has the hold's fencing token, and is lost when a later
-	// check finds the hold gone, but never by an outage. Its Release only stops those checks.
+	// Check renews a hold, or returns ErrNotHeld. The returned lease has the hold's fencing token, and is lost when a
+	// later check finds the hold gone, but never by an outage. Its Release only stops those checks.
 	Check(ctx context.Context, c Claim, g Grant) (Lease, error)
-	// Release ends a claim: it frees whatever the claim has got, and no Keep succeeds afterwards. If g is not zero and
-	// the claim no longer had that grant, it returns ErrNotHeld.
+	// Release ends a claim: it frees the claim's lock or permit, if any, and makes later calls of Keep for the claim
+	// fail. If g is not zero and the claim no longer had that grant, it returns ErrNotHeld.
 	Release(ctx context.Context, c Claim, g Grant) error
-	// Holders returns the holds on a lock, or on the first permits of a limit. It finds all of them if the limit is
-	// full or has at most 10,000 permits; otherwise it may stop at a long run of free ones.
+	// Holders returns the holds on a lock or limit. For a limit, it reads the permits numbered 1 to permits. It finds
+	// all holds if the limit is full or has at most 10,000 permits; otherwise it may stop after many free permits in a
+	// row.
 	Holders(ctx context.Context, name string, permits int) ([]Holder, error)
 	// Free takes a hold away from its workflow. It returns ErrNotHeld if no master has it.
 	Free(ctx context.Context, name string, g Grant) error
-	// SweepState returns what the workers of a Temporal namespace share about the holders of a name. permits is as for
-	// Holders. SweepState does no I/O.
+	// SweepState returns the state with which the workers of a Temporal namespace coordinate their checks for closed
+	// workflows that still hold a lock or limit. permits is as for Holders. SweepState does no I/O.
 	SweepState(name string, permits int, namespace string) SweepState
-	// OnRefusal sets what Acquire calls when holds may be in its way, unless its context is from WithOwnSweeps. permits
-	// is as for Holders, and oldest is when the oldest holder got its grant, or zero. f must not block. Call OnRefusal
-	// before the first Acquire.
+	// OnRefusal registers f, which Acquire calls when holds may be keeping it from a lock or permit. Acquire does not
+	// call f if its context is from WithOwnSweeps. permits is as for Holders, and oldest is when the oldest holder got
+	// its grant, or zero. f must not block. Call OnRefusal before the first Acquire.
 	OnRefusal(f func(name string, permits int, oldest time.Time))
 }
 
-// SweepState is the lease and the notes with which workers share the checks of holders (see package holdsweep). It is
-// advisory, so its methods report no errors: after an error, the lease counts as free and the notes as empty.
+// SweepState lets workers share the work of checking whether the workflows that hold a lock or limit have closed (see
+// package holdsweep). It consists of a lease, whose owner does the check, and notes for the next check. It is advisory,
+// so its methods report no errors: after an error, the lease counts as free and the notes as empty.
 type SweepState interface {
-	// Claim takes the lease for ttl, unless it is taken. In that case, result is what its owner has passed to Finish, or ""
-	// before that.
+	// Claim takes the lease for ttl, unless another caller has it. In that case, result is the result that the other
+	// caller has passed to Finish, or "" if it has not finished yet.
 	Claim(ctx context.Context, ttl time.Duration) (isTaken bool, result string)
 	// Notes returns the last notes that were passed to Finish.
 	Notes(ctx context.Context) string

@@ -3,7 +3,8 @@ package locklist
 const (
 	// UsualPermits is how many permits to read of a limit whose size is unknown.
 	UsualPermits = 1000
-	// maxNames bounds a direct read. Each permit costs a GET even if it is free, and a limit may have millions.
+	// maxNames is the most locks and permits that are read by name, without a scan. Each permit costs a GET even if it
+	// is free, and a limit may have millions.
 	maxNames = 50_000
 )
 

@@ -3,8 +3,8 @@
 // Locks have no index, because an index would cost every acquisition a command. So only a scan of all keys finds them
 // all, which takes seconds for each million keys. A caller that knows the names can read their keys directly instead.
 //
-// These requests travel in the context, because the signatures of locking.Manager.List and web.Options.Limits are
-// released, and programs have no use for the requests.
+// A Query is passed in the context, because the signatures of locking.Manager.List and web.Options.Limits are public
+// and cannot change, and users' programs have no use for a Query.
 package locklist
 
 import (
@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// QuickScan is how long a screen waits for a scan before it shows the result of a direct read.
+// QuickScan is how long the CLI and the web UI wait for a scan of all keys. After that, they show the locks and permits
+// that they can read by name.
 const QuickScan = 300 * time.Millisecond
 
 // Query changes what locking.Manager.List does. With the zero value, List does what it documents.
@@ -41,6 +42,6 @@ func QueryOf(ctx context.Context) Query {
 
 // Progress counts the keys of a scan, over all servers.
 type Progress struct {
-	Scanned atomic.Int64 // an estimate, which may exceed Total
-	Total   atomic.Int64 // 0 if Redis denies DBSIZE
+	Scanned atomic.Int64 // the estimated number of keys scanned so far, which may exceed Total
+	Total   atomic.Int64 // the number of all keys; 0 if Redis denies DBSIZE
 }

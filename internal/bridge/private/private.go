@@ -8,7 +8,7 @@
 //	}
 //
 // private.Of(manager) then returns the hold.Store. It does not compile for a type without a Part. A type can have only
-// one, so a program's type that embeds two owners side by side is not an Owner itself.
+// one Part, so a program's type that embeds two owners side by side is not an Owner itself.
 package private
 
 // Part keeps a value for Of.

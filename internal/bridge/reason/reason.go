@@ -1,5 +1,5 @@
-// Package reason has the conventions of notifier.Event.Reason that workers and the status source write and the
-// screens read, and finds the cause in the text of an error.
+// Package reason defines the texts in notifier.Event.Reason that have a special meaning. Workers and the status source
+// write them, and the CLI and the web UI read them. The package also extracts the cause from the text of an error.
 package reason
 
 import (
@@ -24,7 +24,8 @@ const NotFound = Unknown + "not found in Temporal (deleted, or in another cluste
 // PreviousRunFailed starts the part of a note that has the error of a workflow's previous run.
 const PreviousRunFailed = "previous run failed"
 
-// Limit is the prefix of the reason that screens give a task which waits for a limit. The limit's name follows.
+// Limit is the prefix of the reason that the CLI and the web UI show while a task waits for a limit. The limit's name
+// follows.
 const Limit = "limit "
 
 // IsTermination reports whether the reason of a FAILED workflow is that someone terminated it.
@@ -39,7 +40,7 @@ var (
 		`|(?i:get|head|post|put|patch|delete) "https?://[^"]*": `)
 	// jsonMessage matches the message in the JSON body of an API's error response.
 	jsonMessage = regexp.MustCompile(`"message": ?("(?:[^"\\]|\\.)+")`)
-	// variable matches numbers and ids. It leaves numbers of up to three digits, such as HTTP statuses.
+	// variable matches numbers and ids. It does not match numbers of up to three digits, such as HTTP statuses.
 	variable = regexp.MustCompile(`[\w-]*\d{4}[\w-]*|\b[0-9a-f]{8}[0-9a-f-]*\b|\breq_\w+`)
 )
 
@@ -52,7 +53,8 @@ func Cause(text string) string {
 		}
 	}
 	if unwrapped := wrapping.ReplaceAllString(text, ""); unwrapped != "" {
-		return strings.Join(slices.Compact(strings.Split(unwrapped, ": ")), ": ") // the error of a retry wraps the one before
+		// Remove repeated parts, which arise because the error of a retry wraps the previous attempt's error.
+		return strings.Join(slices.Compact(strings.Split(unwrapped, ": ")), ": ")
 	}
 	return text
 }

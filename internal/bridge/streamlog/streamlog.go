@@ -1,5 +1,5 @@
-// Package streamlog gives package compozy a use of package notifier that no program needs, so that notifier does not
-// have to export it.
+// Package streamlog lets package compozy append stream events to the event log of package notifier. Users' programs do
+// not need that, so notifier does not export it.
 package streamlog
 
 import (
@@ -18,13 +18,13 @@ type Data struct {
 // DataPrefix starts the JSON of Data.
 const DataPrefix = `{"stream_type":`
 
-// Log is the log of events, with a second channel for each workflow id. private.Of leads to the Log of a
+// Log is the event log in Redis, plus an extra pub/sub channel for each workflow id. private.Of returns the Log of a
 // *notifier.BackgroundPublisher.
 type Log interface {
 	// Append appends a stream event with the JSON of a Data, and returns its id. In the same step it publishes
 	// message on Channel, so messages arrive in the order of their ids. message is a JSON object with at least one
 	// field, and gets the field "id". During a known outage, Append fails immediately.
 	Append(ctx context.Context, workflowID string, at time.Time, data, message []byte) (id int64, err error)
-	// Channel returns the name of the second channel.
+	// Channel returns the name of the pub/sub channel on which Append publishes the messages for a workflow id.
 	Channel(workflowID string) string
 }

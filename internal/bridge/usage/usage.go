@@ -1,15 +1,15 @@
-// Package usage carries the limits and locks that a workflow uses from package notifier to the terminal and the web
-// UI, without making them part of the API of notifier.Summary.
+// Package usage describes which limits and locks a workflow uses. Package notifier passes this data to the CLI and the
+// web UI, without making it part of the API of notifier.Summary.
 package usage
 
 import "time"
 
-// Use is what a task does with a task queue, a limit, a lock or a provider's account.
+// Use records that a task runs under, or waits for, a task queue, a limit, a lock or a provider's account.
 type Use struct {
 	Key
 	Task  string
 	Since time.Time // when the task started to run or to wait
-	Lock  *Lock     // set for WaitsForLock
+	Lock  *Lock     // the lock's holder; set only if Role is WaitsForLock
 }
 
 // Key identifies what a task uses, and how. Tasks that hold or wait for the same thing have equal Keys.
@@ -24,8 +24,8 @@ type Role int
 // The roles.
 const (
 	Runs          Role = iota + 1 // the task runs with a permit of its task queue
-	Queued                        // pending in a task queue, which may have no limit
-	WaitsForLimit                 // a queue limit or a named limit; events do not say which
+	Queued                        // the task is pending in a task queue, with or without a limit
+	WaitsForLimit                 // the task waits for a queue limit or a named limit; events do not say which
 	WaitsForLock
 	WaitsForAccount
 )
@@ -36,7 +36,7 @@ type Lock struct {
 	Since            time.Time
 }
 
-// List is embedded in a notifier.Summary. It has no exported methods, and it is comparable.
+// List holds the uses of a workflow. notifier.Summary embeds it, so List has no exported methods, and is comparable.
 type List struct{ all *[]Use }
 
 // NewList returns a list of the uses, which must not change afterwards.

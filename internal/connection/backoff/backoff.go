@@ -19,13 +19,13 @@ const (
 // Backoff computes the delays after consecutive failures. The zero value is ready to use. It is not safe for
 // concurrent use.
 type Backoff struct {
-	Failures int // set it to 0 after a success
+	Failures int // the number of consecutive failures; set it to 0 after a success
 }
 
 // Next counts a failure and returns how long to wait. The delays start at 25 ms and double up to Longest, with
 // Jitter.
 func (b *Backoff) Next() time.Duration {
-	doublings := min(b.Failures, 16) // more would eventually overflow
+	doublings := min(b.Failures, 16) // without this bound, the shift below would eventually overflow
 	b.Failures++
 	return Jitter(min(first<<doublings, Longest))
 }

@@ -15,8 +15,8 @@ import (
 // Sender is Pipelined or TxPipelined of a client.
 type Sender = func(context.Context, func(redis.Pipeliner) error) ([]redis.Cmder, error)
 
-// Send sends the commands that queue adds, and returns the first error that concerns more than one key. If a key is
-// missing, or has a different type than a read expects, the error stays on its command. If Redis aborts a
+// Send sends the commands that the function queue adds, and returns the first error that is not specific to one key. If
+// a key is missing, or has a different type than a read expects, the error stays on its command. If Redis aborts a
 // transaction, Send returns the error of the command that caused it.
 func Send(ctx context.Context, send Sender, queue func(redis.Pipeliner)) error {
 	cmds, err := send(ctx, func(p redis.Pipeliner) error {
@@ -24,7 +24,8 @@ func Send(ctx context.Context, send Sender, queue func(redis.Pipeliner)) error {
 		return nil
 	})
 	cmds, err = rediserr.Settle(cmds, err)
-	for _, cmd := range cmds { // all of them: on Cluster one node may be unreachable while others respond
+	// Check every command, because one node of a Cluster may be unreachable while the others respond.
+	for _, cmd := range cmds {
 		if cmd.Err() != nil && !concernsOnlyItsKey(cmd) && !redis.IsExecAbortError(cmd.Err()) {
 			return cmd.Err()
 		}
@@ -42,8 +43,8 @@ func concernsOnlyItsKey(cmd redis.Cmder) bool {
 	return rediserr.IsWrongType(cmd.Err()) && strings.Contains(cmd.Name(), "get")
 }
 
-// Lengthen queues the commands that extend a key's TTL to at least ttl. It takes two: GT does not change a key
-// without an expiry, and NX changes only such a key.
+// Lengthen queues the commands that extend a key's TTL to at least ttl. Two PEXPIRE commands are needed: GT does not
+// change a key without an expiry, and NX changes only such a key.
 func Lengthen(ctx context.Context, p redis.Pipeliner, key string, ttl time.Duration) {
 	p.Do(ctx, "pexpire", key, ttl.Milliseconds(), "nx")
 	p.Do(ctx, "pexpire", key, ttl.Milliseconds(), "gt")

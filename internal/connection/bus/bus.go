@@ -26,13 +26,14 @@ type Options struct {
 	Family     string        // key family in errors and logs
 	Log        *slog.Logger
 	Patterns   bool // the names are patterns, as in PSUBSCRIBE
-	Sharded    bool // there is one name, of a sharded channel; it needs a Cluster client
-	// RetryRejected is how long the bus stays without a connection after Redis has rejected its first subscription,
-	// unless the listeners change. It is for listeners that can do without messages.
+	Sharded    bool // use SSUBSCRIBE; this needs a Cluster client, and allows only one channel
+	// RetryRejected is how long the bus waits before it reconnects after Redis has rejected the first subscription on a
+	// connection. A change of the listeners ends the wait early. Set it only if the listeners can work without
+	// messages.
 	RetryRejected time.Duration
 }
 
-// Listener has the callbacks of a name. They run on the receiving goroutine and must not block.
+// Listener has the callbacks for one channel or pattern. They run on the receiving goroutine and must not block.
 type Listener struct {
 	// State is called with nil each time Redis confirms the subscription: messages that were published before may
 	// have been lost. It is called with an error each time the connection fails, and each time Redis rejects the
@@ -51,13 +52,15 @@ type Bus struct {
 	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
 	start   sync.Once
-	running sync.WaitGroup // the goroutine of run
+	running sync.WaitGroup // waits for the goroutine that executes run
 
-	mu          sync.Mutex             // guards the fields below
-	listeners   map[string][]*Listener // by name; the slices are replaced, never changed, so callbacks run without mu
-	unsent      []string               // names whose listeners have changed since Redis was last updated
-	unconfirmed map[string]bool        // names requested on this connection that Redis has not confirmed yet
-	lostSince   time.Time              // first connection error since Redis confirmed a subscription; zero without one
+	mu sync.Mutex // guards the fields below
+	// listeners is keyed by channel or pattern. Its slices are replaced and never modified, so callbacks can run
+	// without mu.
+	listeners   map[string][]*Listener
+	unsent      []string        // names whose listeners have changed since Redis was last updated
+	unconfirmed map[string]bool // names requested on this connection that Redis has not confirmed yet
+	lostSince   time.Time       // when the connection was lost; zero again once Redis confirms a subscription
 }
 
 // New returns a bus, which connects at the first call of Subscribe. Close does not close the client.
@@ -75,13 +78,14 @@ func New(client redis.UniversalClient, options Options) *Bus {
 	}
 }
 
-// Subscribe adds a listener of a name, until unsubscribe is called; some messages may still arrive after that. It
-// does no I/O: Listener.State reports when the subscription is active.
+// Subscribe adds a listener for a channel or pattern, until unsubscribe is called; some messages may still arrive after
+// that. It does no I/O: Listener.State reports when the subscription is active.
 func (b *Bus) Subscribe(name string, l Listener) (unsubscribe func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.listeners[name] = append(slices.Clip(b.listeners[name]), &l)
-	b.markUnsent(name) // even if the name has other listeners, so that this one gets a confirmation
+	// Subscribe again even if the name has other listeners, so that the new listener gets a confirmation too.
+	b.markUnsent(name)
 	b.start.Do(func() { b.running.Go(b.run) })
 	return func() { b.remove(name, &l) }
 }
@@ -103,7 +107,7 @@ func (b *Bus) LostSince() time.Time {
 // Close closes the connection and waits for its goroutines.
 func (b *Bus) Close() {
 	b.stop()
-	b.start.Do(func() {}) // so that Subscribe does not connect any more
+	b.start.Do(func() {}) // keep a later Subscribe from connecting
 	b.running.Wait()
 }
 
@@ -137,7 +141,7 @@ func (b *Bus) resubscribeAll() {
 	clear(b.unconfirmed)
 }
 
-// takeUnsent returns the names to subscribe to and to unsubscribe from. The former are unconfirmed from now on.
+// takeUnsent returns the names to subscribe to and to unsubscribe from. It marks the added names as unconfirmed.
 func (b *Bus) takeUnsent() (added, ended []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -196,7 +200,8 @@ func (b *Bus) refused(err error) {
 
 // disconnected tells all listeners of a connection error, and logs the first one of an outage.
 func (b *Bus) disconnected(err error) {
-	// Some services do not offer PSUBSCRIBE. But one that rejects SUBSCRIBE or PING rejects all commands.
+	// Count an unrecognized error reply as an outage, because a service that rejects SUBSCRIBE or PING rejects all
+	// commands. That is not true for PSUBSCRIBE, which some services do not offer.
 	if !b.options.Patterns {
 		err = rediserr.AsOutage(err)
 	}
@@ -300,7 +305,8 @@ func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 		subscribe, unsubscribe = pubsub.SSubscribe, pubsub.SUnsubscribe
 	}
 
-	// Each name gets its own command. ElastiCache Serverless limits the number of arguments, and shards all channels.
+	// Each name gets its own command, because ElastiCache Serverless limits the number of arguments, and shards all
+	// channels.
 	added, ended := b.takeUnsent()
 	for _, name := range ended {
 		if err := unsubscribe(ctx, name); err != nil {
@@ -317,12 +323,12 @@ func (b *Bus) send(ctx context.Context, pubsub *redis.PubSub) error {
 
 // receive dispatches messages and confirmations until the connection fails.
 func (b *Bus) receive(pubsub *redis.PubSub) error {
-	// After an error go-redis would reconnect with this context, but it would keep a silent connection. The bus
-	// replaces the connection in both cases, so it passes a canceled context.
+	// Pass a canceled context, so that go-redis cannot reconnect by itself after an error. The bus does all
+	// reconnecting, because go-redis would not replace a connection that has only gone silent.
 	noReconnect, cancel := context.WithCancel(b.ctx)
 	cancel()
 
-	hasSubscriptions := false // Redis has confirmed one on this connection
+	hasSubscriptions := false // set once Redis has confirmed a subscription on this connection
 	for {
 		message, err := pubsub.ReceiveTimeout(noReconnect, silentAfter*b.options.ProbeEvery)
 		if hasSubscriptions && rediserr.ReasonOf(err) == rediserr.ReasonDenied {
@@ -341,7 +347,7 @@ func (b *Bus) receive(pubsub *redis.PubSub) error {
 			case "subscribe", "psubscribe", "ssubscribe":
 				hasSubscriptions = true
 				b.confirmed(m.Channel)
-			case "sunsubscribe": // by the server
+			case "sunsubscribe": // Redis ends a sharded subscription when the channel's slot moves
 				return errMoved
 			}
 		}

@@ -19,18 +19,18 @@ const (
 
 // clients chooses the client for each probe. Only the goroutine of the Monitor uses it.
 //
-// Probes have a client of their own, which is replaced after a failure. A probe then has to connect within its second.
-// That is how it notices a recovery quickly, but a slow handshake would look like an outage forever. So while probes
-// time out, a spare client connects in the background. If the spare is connected and a probe still times out, the
-// following probes use the spare.
+// Probes have a client of their own, which is replaced after a failure. The next probe then has to connect within its
+// timeout of one second. The short timeout detects a recovery quickly, but a slower handshake would look like an outage
+// forever. So while probes time out, a spare client connects in the background. If the spare is connected and a probe
+// still times out, the following probes use the spare.
 type clients struct {
 	monitored redis.UniversalClient
-	external  bool // see Options.Host
+	external  bool // the application created the monitored client; see Options.Host
 	key       *writtenKey
-	traffic   *connector // connects the monitored client
+	traffic   *connector // opens connections for the monitored client in the background
 
-	own         redis.UniversalClient // only for probes; nil until the next probe creates it
-	spare       *connector            // nil unless probes time out
+	own         redis.UniversalClient // the client that only probes use; nil until the next probe creates it
+	spare       *connector            // connects the spare client; nil unless probes time out
 	spareResult *result               // the spare's last result when the current probe started; may be nil
 }
 
@@ -63,13 +63,17 @@ func (c *clients) choose(ctx context.Context) (context.Context, redis.UniversalC
 // the Monitor's status, which does not include r yet.
 func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	hadTimeout := lastFailure == rediserr.ReasonTimeout
-	if c.own == nil { // probes use the monitored client, so a connector must not occupy its only connection
+	// Probes use the monitored client. After a timeout, connect that client in the background, unless doing so would
+	// occupy its only connection and block the probes.
+	if c.own == nil {
 		if hadTimeout && !hasOneConnection(c.monitored) {
 			c.traffic.start()
 		}
 		return
 	}
-	if hadTimeout && r.usable { // the deadlines of requests for locks may be too short for a handshake too
+	// Redis is usable again after a timeout. Connect the monitored client in the background, because the deadlines of
+	// its lock requests may also be too short for a slow handshake.
+	if hadTimeout && r.usable {
 		c.traffic.start()
 	}
 
@@ -90,8 +94,8 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	}
 }
 
-// connectSpare lets the spare client try to connect, unless it has just done better than the failed probe. Its
-// connections then have to stay free for the probes.
+// connectSpare starts to connect the spare client in the background. It does not if the spare's last try reached more
+// servers than the failed probe, because the spare's connections then have to stay free for the probes.
 func (c *clients) connectSpare(failed result) {
 	if c.spare == nil {
 		c.spare = newConnector(redisdial.Separate(c.monitored, setSpareOptions), c.key)
@@ -152,8 +156,9 @@ func setProbeOptions(o *redis.Options) {
 	o.ConnMaxIdleTime = probeIdle
 }
 
-// setSpareOptions keeps the timeouts of the monitored client; the context of a probe still ends it after a second. Idle
-// connections stay open, because the probes would report an outage during each new handshake.
+// setSpareOptions configures the spare client, which keeps the timeouts of the monitored client. A probe on the spare
+// is still limited to a second by its context. Idle connections stay open, because the probes would report an outage
+// during each new handshake.
 func setSpareOptions(o *redis.Options) {
 	o.PoolSize = probePool
 	o.ConnMaxIdleTime = -1 // no limit

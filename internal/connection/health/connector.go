@@ -24,7 +24,7 @@ type connector struct {
 	last   atomic.Pointer[result] // the result of the last finished try; nil before that
 
 	ctx    context.Context
-	cancel context.CancelFunc // ends the retries of a try in flight
+	cancel context.CancelFunc // stops a running connect from retrying
 }
 
 func newConnector(client redis.UniversalClient, key *writtenKey) *connector {
@@ -33,7 +33,7 @@ func newConnector(client redis.UniversalClient, key *writtenKey) *connector {
 	return c
 }
 
-// start starts a try to connect, unless one is in flight. It does not block.
+// start calls connect in a new goroutine, unless an earlier call is still running.
 func (c *connector) start() {
 	if c.isBusy.Swap(true) {
 		return
@@ -56,7 +56,9 @@ func (c *connector) connect(ctx context.Context) result {
 	}
 	// Replicas need connections too, because go-redis queries a random node for the slots.
 	_ = cluster.ForEachShard(ctx, func(ctx context.Context, node *redis.Client) error { return node.Ping(ctx).Err() })
-	_ = c.key.write(ctx, cluster) // before its first command, a Cluster client loads the large reply of COMMAND
+	// A Cluster client loads the large reply of COMMAND before its first command. Trigger that now, so that a probe
+	// does not have to wait for it.
+	_ = c.key.write(ctx, cluster)
 
 	var someMasterResponds atomic.Bool
 	err := cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
@@ -69,7 +71,8 @@ func (c *connector) connect(ctx context.Context) result {
 	return result{usable: someMasterResponds.Load(), err: err}
 }
 
-// unlessReply returns nil for an error reply, which has needed a connection too. Otherwise it returns err.
+// unlessReply returns nil if err is an error reply from Redis, because any reply proves that the connection works.
+// Otherwise it returns err.
 func unlessReply(err error) error {
 	if rediserr.IsReply(err) {
 		return nil

@@ -16,7 +16,8 @@ type writtenKey struct {
 	everWritten atomic.Bool
 }
 
-// write writes the key, and returns an error only if that concerns Redis as a whole.
+// write writes the probe key. It returns an error only if the failure affects Redis as a whole, and not just this
+// command.
 func (k *writtenKey) write(ctx context.Context, client redis.UniversalClient) error {
 	err := client.Set(ctx, k.space.Health(0), "", probeTTL).Err()
 	if err == nil {
@@ -45,7 +46,8 @@ func (k *writtenKey) writeTo(ctx context.Context, cluster *redis.ClusterClient, 
 // 16,384 slots.
 const maxNames = 100_000
 
-// nameOn returns a key that belongs to a master, or else the usual one.
+// nameOn returns the name of a probe key that hashes to one of the master's slots. If it finds none, it returns the
+// default probe key.
 func (k *writtenKey) nameOn(ctx context.Context, cluster *redis.ClusterClient, master *redis.Client) string {
 	for n := range maxNames {
 		owner, err := cluster.MasterForKey(ctx, k.space.Health(n))
@@ -61,7 +63,8 @@ func (k *writtenKey) nameOn(ctx context.Context, cluster *redis.ClusterClient, m
 
 // forEachMaster calls f for all masters concurrently, and returns the first error.
 func forEachMaster(ctx context.Context, cluster *redis.ClusterClient, f func(master *redis.Client) error) error {
-	// ForEachMaster reloads the slots first, perhaps from a silent master. It uses the known ones if that takes too long.
+	// ForEachMaster first reloads the slot map, and may query a master that does not respond. The short timeout makes
+	// it fall back to the slot map that it already has.
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout/4)
 	defer cancel()
 	return cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error { return f(master) })

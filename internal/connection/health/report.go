@@ -20,11 +20,11 @@ type reporter struct {
 	metrics   *telemetry.Metrics
 	poolStats func() *redis.PoolStats
 
-	countedUntil time.Time // until when the metric includes the current outage; Monitor.mu guards it
+	countedUntil time.Time // the time up to which the current outage was added to the metric; Monitor.mu guards it
 
 	// Only the goroutine of the Monitor uses these.
-	countedPool  redis.PoolStats // as last added to the metrics
-	firstReason  rediserr.Reason // with which the current outage began
+	countedPool  redis.PoolStats // the pool statistics that the metrics currently include
+	firstReason  rediserr.Reason // the reason with which the current outage began
 	deniedLogged bool            // the denial of access has been logged in the current outage
 }
 
@@ -58,13 +58,15 @@ func (r *reporter) setPool(now redis.PoolStats) {
 
 	moreIdle := float64(now.IdleConns) - float64(before.IdleConns)
 	moreUsed := usedConnections(now) - usedConnections(before)
-	moreTimeouts := max(float64(now.Timeouts)-float64(before.Timeouts), 0) // the number decreases when a Cluster loses a node
+	// The difference can be negative, because a Cluster client's total falls when it loses a node.
+	moreTimeouts := max(float64(now.Timeouts)-float64(before.Timeouts), 0)
 	r.metrics.PoolConnections.WithLabelValues(r.name, telemetry.ConnectionsIdle).Add(moreIdle)
 	r.metrics.PoolConnections.WithLabelValues(r.name, telemetry.ConnectionsUsed).Add(moreUsed)
 	r.metrics.PoolTimeouts.WithLabelValues(r.name).Add(moreTimeouts)
 }
 
-// usedConnections returns at least 0, because go-redis does not read the two numbers at the same moment.
+// usedConnections returns the number of connections in use. go-redis does not read the total and the idle count at the
+// same moment, so a negative difference is possible, and counts as 0.
 func usedConnections(s redis.PoolStats) float64 {
 	return max(float64(s.TotalConns)-float64(s.IdleConns), 0)
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// ClassifyUnknownReplies adds a hook to client, which decides what an error reply with an unknown text means before
-// the caller gets it. If Redis rejects a probe too, the error has the class Unavailable. That needs no Start of the
-// monitor. Add the hook after those that classify errors. After stop it does nothing.
+// ClassifyUnknownReplies adds a hook to client that sends a probe when a command gets an unrecognized error reply. If
+// Redis rejects the probe too, the caller gets the command's error with the class Unavailable. The hook works even if
+// the monitor was not started. Add it after the hooks that classify errors. Calling stop disables it.
 func ClassifyUnknownReplies(client redis.UniversalClient, monitor *Monitor, o Options) (stop func()) {
 	h := &unknownReplies{client: client, key: writtenKey{space: o.Space}}
 	if o.Host {
@@ -75,7 +75,8 @@ func hasUnknownReply(cmd redis.Cmder) bool { return rediserr.IsUnknownReply(cmd.
 func (h *unknownReplies) examines(cmd redis.Cmder) bool {
 	switch cmd.Name() {
 	case "hello", "auth", "select", "client", "readonly":
-		return false // they set up a connection; if that fails, the command that needs it gets the error
+		// These commands set up a connection. If one fails, the command that needed the connection gets the error.
+		return false
 	case "ping":
 		return true
 	}
@@ -96,7 +97,9 @@ func (h *unknownReplies) isOutage(ctx context.Context) bool {
 	}
 
 	err := h.probe(ctx)
-	if rediserr.ReasonOf(err) == rediserr.ReasonConnection { // Redis closes the connection of a request that is too large
+	// Probe once more, because the failed command may have broken the connection: Redis closes it after a request that
+	// is too large.
+	if rediserr.ReasonOf(err) == rediserr.ReasonConnection {
 		err = h.probe(ctx)
 	}
 	return err != nil // a probe that ran out of time counts as rejected too; the caller's retry probes again
@@ -116,6 +119,6 @@ func (h *unknownReplies) probe(ctx context.Context) error {
 		if err := h.key.writeTo(ctx, cluster, master); rediserr.ReasonOf(err) == rediserr.ReasonRefused {
 			return err
 		}
-		return nil // a silent master cannot be the one that sent the unknown reply
+		return nil // ignore other errors: a master that does not respond cannot have sent the unknown reply
 	})
 }

@@ -13,14 +13,14 @@ type (
 	lineKey  struct{}
 )
 
-// NewContext returns a context whose calls wait. A call that has failed passes its error to wait. wait blocks
-// during an outage, and returns true if the call is to be retried. It returns false if the error is not an outage,
-// and at the latest when its context is done.
+// NewContext returns a context in which calls to Redis wait for the end of an outage. A call that has failed passes its
+// error to wait. wait blocks during an outage, and returns true if the call is to be retried. It returns false if the
+// error is not an outage, and at the latest when its context is done.
 func NewContext(ctx context.Context, wait func(ctx context.Context, err error) bool) context.Context {
 	return context.WithValue(ctx, waitKey{}, wait)
 }
 
-// Wait waits for the end of the outage that err shows, if ctx is from NewContext. It reports whether to retry the
+// Wait waits for the end of the outage that caused err, if ctx is from NewContext. It reports whether to retry the
 // call.
 func Wait(ctx context.Context, err error) bool {
 	wait, ok := ctx.Value(waitKey{}).(func(context.Context, error) bool)
@@ -30,13 +30,14 @@ func Wait(ctx context.Context, err error) bool {
 	return wait(ctx, err)
 }
 
-// WithWatch returns a context whose calls report when they start and finish, including waits and retries. So the
-// caller can notice a Redis that hangs, seconds before the call fails.
+// WithWatch returns a context in which each call to Redis invokes begin when it starts, and end when it finishes, after
+// all its waits and retries. So the caller can notice that Redis hangs, seconds before the call fails.
 func WithWatch(ctx context.Context, begin func() (end func())) context.Context {
 	return context.WithValue(ctx, watchKey{}, begin)
 }
 
-// Begin reports the start of a call. Call end when it returns.
+// Begin reports the start of a call to Redis to the function that WithWatch has stored in ctx, if any. Call end when
+// the call returns.
 func Begin(ctx context.Context) (end func()) { return begin(ctx, watchKey{}) }
 
 // WithLineWatch returns a context whose calls report when they start and stop waiting behind other calls of this

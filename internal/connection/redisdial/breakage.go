@@ -10,29 +10,31 @@ import (
 	"time"
 )
 
-// breakages retires the idle connections of a client when one of its connections breaks.
+// breakages makes a client's pool discard (retire) its idle connections when one of the client's connections breaks.
 //
 // A load balancer or a firewall ends many connections together. The pool does not notice that under TLS, nor if they die
 // without a close, so each dead connection would fail one more command.
 //
-// A slow Redis looks the same, and must not get a storm of new connections. So a connection stays if Redis has responded
-// on it since the failed request, the failure of a new connection retires nothing, and retirements are retireEvery apart.
+// A slow Redis causes the same failures, and must not get a storm of new connections. Three rules prevent that. A
+// connection is kept if Redis has responded on it since the failed request was sent. The failure of a new connection
+// retires nothing. And connections are retired at most once in retireEvery.
 type breakages struct {
 	mu        sync.Mutex
 	retiredAt time.Time
 
-	cutoff atomic.Int64 // connections without a reply since this uptime are retired
+	cutoff atomic.Int64 // a value of uptime(); connections without a reply since then are discarded
 }
 
-// retireEvery is the shortest time between two retirements.
+// retireEvery is the shortest time between two rounds of discarding a client's idle connections.
 const retireEvery = 3 * time.Second
 
 var processStart = time.Now()
 
-// uptime is a monotonic time that fits into an atomic variable.
+// uptime returns the nanoseconds since the process started. It serves as a monotonic timestamp that fits into an atomic
+// variable.
 func uptime() int64 { return int64(time.Since(processStart)) }
 
-// watch returns a dialer whose connections retire when one of them breaks.
+// watch wraps a dialer, so that the pool discards its idle connections when one of its connections breaks.
 func (b *breakages) watch(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
@@ -43,7 +45,8 @@ func (b *breakages) watch(dial dialFunc) dialFunc {
 	}
 }
 
-// retire retires the connections that have had no reply since an uptime.
+// retire makes the pool discard the connections that have had no reply since cutoff, which is a value of uptime(). It
+// does nothing if connections were retired less than retireEvery ago.
 func (b *breakages) retire(cutoff int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -60,7 +63,7 @@ type watchedConn struct {
 	net.Conn
 	breakages *breakages
 
-	// These are uptimes, or 0 for never.
+	// These timestamps are values of uptime(), or 0 if the event has not happened yet.
 	dialedAt          int64
 	sentAt, repliedAt atomic.Int64
 
@@ -85,7 +88,7 @@ func (c *watchedConn) Read(data []byte) (int, error) {
 	return n, err
 }
 
-// Close implements net.Conn. It resets a connection that has failed.
+// Close implements net.Conn. If the last read or write failed, it closes with a TCP reset (see ResetAtClose).
 func (c *watchedConn) Close() error {
 	if c.hasFailed.Load() {
 		ResetAtClose(c.Conn)
@@ -93,19 +96,20 @@ func (c *watchedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// ResetAtClose makes the kernel drop what it has not delivered when conn is closed. It would otherwise keep sending a
-// request that has timed out, which could arrive after the retry and undo later writes. If this process is starting a child,
-// the reset waits for its exec.
+// ResetAtClose makes closing conn send a TCP reset and discard all undelivered data. The kernel would otherwise keep
+// sending a request that has timed out, which could arrive after the retry and undo later writes. If this process is
+// just starting a child process, the child shares the socket, so the reset is delayed until the child calls exec.
 func ResetAtClose(conn net.Conn) {
 	if tcp, ok := Transport(conn).(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // it may be closed already
+		_ = tcp.SetLinger(0) // the error is ignored, because the connection may be closed already
 	}
 }
 
-// observe reports a breakage if a connection that has worked fails while a request is unanswered.
+// observe records the result of a read or write. If a connection that worked before fails while it awaits a reply,
+// observe makes the pool discard the client's idle connections.
 func (c *watchedConn) observe(err error) {
 	c.hasFailed.Store(err != nil)
-	if err == nil || errors.Is(err, net.ErrClosed) { // this process has closed it
+	if err == nil || errors.Is(err, net.ErrClosed) { // ErrClosed only means that this process closed the connection
 		return
 	}
 	if sentAt, repliedAt := c.sentAt.Load(), c.repliedAt.Load(); repliedAt != 0 && sentAt >= repliedAt {

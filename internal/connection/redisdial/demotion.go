@@ -12,7 +12,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// demotions retires all connections of a client when a reply shows that its server has become a replica.
+// demotions makes a client's pool discard all its connections when a reply shows that its server has become a replica.
 //
 // After a failover behind a proxy or a DNS name, open connections stay on the old primary, and only new ones reach the
 // new primary. go-redis closes just the connection that got the reply, and only for the exact code READONLY. It
@@ -23,7 +23,8 @@ type demotions struct {
 
 var _ redis.Hook = (*demotions)(nil)
 
-// track returns a dialer whose connections retire at the next demotion.
+// track wraps a dialer, so that the pool discards its connections once a reply shows that the server has become a
+// replica.
 func (d *demotions) track(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		before := d.count.Load()
@@ -66,15 +67,16 @@ func (d *demotions) observe(err error) {
 
 var errRetired = errors.New("the server of this connection has become a replica")
 
-// trackedConn is a connection that the pool discards after a demotion. Commands in flight are not disturbed.
+// trackedConn is a connection that the pool discards once the server has become a replica. Commands in flight are not
+// disturbed.
 type trackedConn struct {
 	net.Conn
 	demotions   *demotions
 	countAtDial uint64
 }
 
-// SyscallConn fails after a demotion. On Unix the pool calls it before it reuses a connection, and discards the
-// connection if it fails.
+// SyscallConn fails if the server has become a replica since the dial. On Unix the pool calls it before it reuses a
+// connection, and discards the connection if it fails.
 func (c *trackedConn) SyscallConn() (syscall.RawConn, error) {
 	if c.demotions.count.Load() != c.countAtDial {
 		return nil, errRetired
@@ -93,8 +95,8 @@ func Socket(conn net.Conn) (syscall.RawConn, error) {
 	return hiddenSocket{}, nil
 }
 
-// hiddenSocket stands for the socket under TLS, and passes every check. With the real one, the pool would mistake
-// encrypted bytes for an unread reply.
+// hiddenSocket stands for the socket under TLS, and passes every check. If the pool of go-redis checked the real
+// socket, it would mistake encrypted bytes for an unread reply.
 type hiddenSocket struct{}
 
 func (hiddenSocket) Control(func(uintptr)) error    { return nil }

@@ -31,14 +31,16 @@ func NewClient(o *redis.Options) *redis.Client {
 	}
 	demoted, broken := new(demotions), new(breakages)
 	dial := demoted.track(broken.watch(closeIfLoginFails(endAtRejection(own.Dialer))))
-	own.Dialer = deferError(dial) // not by a hook: the pool dials idle connections before it has a hook
+	// Wrap the dialer instead of adding a DialHook, because the pool starts to dial idle connections before a hook can
+	// be added.
+	own.Dialer = deferError(dial)
 	client := redis.NewClient(&own)
 	client.AddHook(demoted)
 	return client
 }
 
-// NoMaintenance turns off maintenance notifications, which only Redis Enterprise has. Without a type of endpoint,
-// go-redis 9.22 would still look up the host whenever it creates a client, and block for up to 2 s.
+// NoMaintenance turns off maintenance notifications, which only Redis Enterprise has. It also sets EndpointType,
+// because go-redis 9.22 would otherwise still look up the host whenever it creates a client, and block for up to 2 s.
 func NoMaintenance() *maintnotifications.Config {
 	return &maintnotifications.Config{Mode: maintnotifications.ModeDisabled, EndpointType: maintnotifications.EndpointTypeNone}
 }
@@ -52,7 +54,8 @@ func deferError(dial dialFunc) dialFunc {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
 			unused, _ := net.Pipe()
-			// go-redis removes one layer from an error that occurs while it initializes a connection, so add one.
+			// go-redis unwraps an error once if it occurs while a connection is initialized. Wrap err, so that the
+			// caller gets it intact.
 			return &brokenConn{unused, fmt.Errorf("%w", err)}, nil
 		}
 		return conn, nil

@@ -16,8 +16,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// Dialer opens connections, with or without TLS. It remembers how far it got with addresses that it has not
-// reached, because a caller that times out sees only its own deadline. It is safe for concurrent use.
+// Dialer opens connections, with or without TLS. For each address that it has not reached, it remembers whether the
+// dial got as far as the TLS handshake. That helps to explain a timeout, whose error says only that the caller's
+// deadline has passed. It is safe for concurrent use.
 type Dialer struct {
 	timeout time.Duration
 	tls     func() *tls.Config
@@ -25,7 +26,7 @@ type Dialer struct {
 	close   context.CancelFunc
 
 	mu        sync.Mutex
-	unreached map[string]Attempt // by address
+	unreached map[string]Attempt // the last failed or unfinished dial for each address
 }
 
 // NewDialer returns a Dialer. The timeout limits a dial, including the TLS handshake. tlsConfig returns the settings
@@ -39,8 +40,8 @@ func NewDialer(timeout time.Duration, tlsConfig func() *tls.Config) *Dialer {
 // UsesTLS reports whether connections are encrypted.
 func (d *Dialer) UsesTLS() bool { return d.tls != nil }
 
-// Close cancels the dials that are in flight, and all later ones. A client of go-redis does not cancel its own when
-// it is closed.
+// Close cancels the dials that are in flight, and all later ones. A client of go-redis does not cancel its own dials
+// when it is closed.
 func (d *Dialer) Close() { d.close() }
 
 // Attempt is a dial that has failed, or is in flight.
@@ -78,7 +79,8 @@ func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 	return conn, nil
 }
 
-// Unreached returns the last attempts, by address, that are in flight or have failed since the given time.
+// Unreached returns the last dial to each address, if that dial is still in flight or has failed since the given time.
+// The result is sorted by address.
 func (d *Dialer) Unreached(since time.Time) []Attempt {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -86,7 +88,8 @@ func (d *Dialer) Unreached(since time.Time) []Attempt {
 	return slices.DeleteFunc(attempts, func(a Attempt) bool { return a.endedBefore(since) })
 }
 
-// handshake encrypts conn, or closes it. Without a ServerName, the certificate has to name the host of addr.
+// handshake performs the TLS handshake on conn, and closes conn if the handshake fails. Without a ServerName, the
+// certificate has to name the host of addr.
 func handshake(ctx context.Context, conn net.Conn, addr string, config *tls.Config) (net.Conn, error) {
 	if config.ServerName == "" {
 		config = config.Clone()
@@ -100,8 +103,9 @@ func handshake(ctx context.Context, conn net.Conn, addr string, config *tls.Conf
 	return &tlsConn{Conn: encrypted}, nil
 }
 
-// tlsConn reports why a server has rejected the client's certificate. In TLS 1.3 the client's handshake is complete
-// by then. If the server's reset arrives before the first write, that write fails, and nobody would read the alert.
+// tlsConn reports why a server has rejected the client's certificate. In TLS 1.3, the server's alert arrives after the
+// client has completed its handshake. If the server also resets the connection before the first write, that write fails
+// with an error that hides the cause. So Write then reads the alert, and returns it instead.
 type tlsConn struct {
 	net.Conn
 	hasWritten atomic.Bool
@@ -115,7 +119,8 @@ func (c *tlsConn) Write(data []byte) (int, error) {
 	if !isFirst || !wasReset {
 		return n, err
 	}
-	_, unread := c.Read(make([]byte, 1)) // does not block after a reset
+	// Look for a TLS alert from the server. The read does not block, because the connection was reset.
+	_, unread := c.Read(make([]byte, 1))
 	if rediserr.ReasonOf(unread) == rediserr.ReasonTLS {
 		return n, unread
 	}
@@ -133,7 +138,8 @@ func Transport(conn net.Conn) net.Conn {
 	return conn
 }
 
-// rememberFor is how long a failed dial explains errors. The addresses of a Cluster come and go.
+// rememberFor is how long a failed dial is kept for Unreached. Entries have to expire, because the addresses of a
+// Cluster's nodes change over time.
 const rememberFor = time.Minute
 
 func (d *Dialer) note(a Attempt) {

@@ -25,7 +25,8 @@ func closeIfLoginFails(dial dialFunc) dialFunc {
 // errorReply is the first byte of an error reply.
 const errorReply = '-'
 
-// loginConn watches the beginning of a connection. go-redis sends HELLO, and AUTH if that fails.
+// loginConn is a connection that closes itself if the login fails. To log in, go-redis sends HELLO, and then AUTH if
+// HELLO fails.
 type loginConn struct {
 	net.Conn
 	hasSentAuth atomic.Bool

@@ -38,14 +38,16 @@ var (
 	errUnreadReplies = errors.New("the replies of a rejected transaction are unread")
 )
 
-// rejectableConn looks at the first reply to each request.
+// rejectableConn is a connection that checks the first reply to each request for an error that makes the connection
+// unusable (see endAtRejection).
 type rejectableConn struct {
 	net.Conn
 	awaitsReply      atomic.Bool
 	hasSentMulti     atomic.Bool
 	hasServed        atomic.Bool // the server has sent at least one reply that was not an error
 	hasUnreadReplies atomic.Bool
-	// ended is the error of all further reads and writes. go-redis ignores the error of a read with which it only peeks.
+	// ended is the error that all further reads and writes return. Returning it only once would not be enough, because
+	// go-redis ignores the error of a read when it only peeks.
 	ended atomic.Pointer[error]
 }
 
@@ -63,7 +65,9 @@ func (c *rejectableConn) Write(p []byte) (int, error) {
 	}
 	n, err := c.Conn.Write(p)
 	if wasReset := errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET); wasReset && !c.hasServed.Load() {
-		if _, unread := c.Read(make([]byte, 256)); rediserr.IsReply(unread) { // does not block after a reset
+		// The server may have sent an error reply before it reset the connection. After a reset, the read does not
+		// block.
+		if _, unread := c.Read(make([]byte, 256)); rediserr.IsReply(unread) {
 			return n, unread
 		}
 	}
@@ -86,7 +90,8 @@ func (c *rejectableConn) Read(p []byte) (int, error) {
 	line, _, _ := bytes.Cut(p[1:n], []byte("\r\n"))
 	reply := rediserr.LastReplyError(line)
 	switch {
-	case rediserr.ReasonOf(reply) == rediserr.ReasonClients, rediserr.Code(reply) == "DENIED": // that is protected mode
+	// Redis replies with DENIED when it runs in protected mode.
+	case rediserr.ReasonOf(reply) == rediserr.ReasonClients, rediserr.Code(reply) == "DENIED":
 		return 0, c.end(reply)
 	case rediserr.IsShutOut(reply) && c.hasServed.Load():
 		return 0, c.end(errLoggedOut)

@@ -8,9 +8,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redislog"
 )
 
-// Separate returns a client for the same servers with its own connections, which does not retry commands and logs
-// nothing. change adjusts the options for each server. Separate returns nil if client is neither a *redis.Client
-// nor a *redis.ClusterClient.
+// Separate returns a new client that has its own connections to the same servers as client. The new client does not
+// retry commands, and logs nothing. change adjusts the options for each server. Separate returns nil if client is
+// neither a *redis.Client nor a *redis.ClusterClient.
 func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.UniversalClient {
 	switch client := client.(type) {
 	case *redis.Client:
@@ -31,18 +31,18 @@ func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.U
 	return nil
 }
 
-// none disables a go-redis option, for which 0 means the default.
+// none is the value that disables a go-redis option. 0 would select the option's default.
 const none = -1
 
 func separateOptions(o redis.Options) *redis.Options {
 	o.MaxRetries = none
-	o.DialerRetries = 1 // one try
+	o.DialerRetries = 1 // the number includes the first dial, so there is no retry
 	o.ContextTimeoutEnabled = true
 	o.PipelinePoolSize = none
 	o.MinIdleConns = 0
 	o.MaxActiveConns = 0
 
-	// These belong to the original client.
+	// The new client must not share these objects with the original client.
 	o.Limiter = nil
 	o.PushNotificationProcessor = nil
 	o.ClientSideCache = nil

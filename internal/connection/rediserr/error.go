@@ -41,7 +41,7 @@ func (e *Error) Error() string {
 func (e *Error) explanation() string {
 	switch e.Class {
 	case Unavailable:
-		if Code(e.Err) == "MOVED" { // a Cluster client follows it
+		if Code(e.Err) == "MOVED" { // a Cluster client would have followed the redirect, so this client is not one
 			return ErrUnavailable.Error() + "; it is a node of a Redis Cluster: use redis+cluster://host:port, or a redis.ClusterClient"
 		}
 		if ReasonOf(e.Err) == ReasonClients {

@@ -14,10 +14,10 @@ package rediserr
 var outages = []knownReply{
 	{"LOADING ", ReasonLoading},
 	{"BUSY ", ReasonBusy},
-	{"Script killed by user", ReasonBusy}, // by an operator, as the text of BUSY advises
+	{"Script killed by user", ReasonBusy}, // an operator has run SCRIPT KILL, as the BUSY reply advises
 	{"READONLY ", ReasonReadOnly},
 	{"NOREPLICAS ", ReasonNoReplicas},
-	{"OOM ", ReasonOOM}, // clears when keys expire
+	{"OOM ", ReasonOOM}, // memory becomes free again when keys expire
 	{"MISCONF ", ReasonMisconf},
 	{"CLUSTERDOWN ", ReasonClusterDown},
 	{"MASTERDOWN ", ReasonMasterDown},
@@ -26,8 +26,10 @@ var outages = []knownReply{
 	{"ASK ", ReasonFailover},
 	{"UNBLOCKED ", ReasonFailover},
 	{"max number of clients", ReasonClients},
-	{"max concurrent connections", ReasonClients}, // Upstash
-	{"EXECABORT ", ReasonRefused},                 // a command of the transaction has the reason, which is nearly always OOM
+	{"max concurrent connections", ReasonClients}, // Upstash sends this text
+	// EXECABORT does not name its cause. The cause is the error of one of the transaction's commands, and is nearly
+	// always OOM.
+	{"EXECABORT ", ReasonRefused},
 }
 
 // denials lists the error replies that need an operator.
@@ -45,7 +47,7 @@ var denials = []knownReply{
 	{"unknown command", ReasonDenied},
 	{"unknown subcommand", ReasonDenied},
 	{"Unknown Redis command called from", ReasonDenied},
-	{"Unknown command called from", ReasonDenied}, // Valkey
+	{"Unknown command called from", ReasonDenied}, // Valkey sends this text
 }
 
 // mistakes lists the error replies that are about one request or a wrong URL, and so never an outage. They are

@@ -18,9 +18,9 @@ const (
 	ReasonOOM         Reason = "oom"         // maxmemory is reached
 	ReasonMisconf     Reason = "misconf"     // Redis cannot write to its disk
 	ReasonClusterDown Reason = "clusterdown" // a slot has no master, or this node is isolated
-	ReasonMasterDown  Reason = "masterdown"  // a replica without its master
+	ReasonMasterDown  Reason = "masterdown"  // the server is a replica that has lost its master
 	ReasonFailover    Reason = "failover"    // another server becomes the master, or slots move
-	ReasonDenied      Reason = "denied"      // user, password, ACL rules, or a command that is missing
+	ReasonDenied      Reason = "denied"      // the login failed, an ACL rule denies access, or a command is missing
 	ReasonTLS         Reason = "tls"         // the TLS handshake failed
 	ReasonConflict    Reason = "conflict"    // a watched key changed; this is not a Redis failure
 	ReasonRefused     Reason = "refused"     // any other error reply

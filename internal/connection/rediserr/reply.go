@@ -56,7 +56,7 @@ func IsWrongType(err error) bool { return Code(err) == "WRONGTYPE" }
 
 // IsSlotMoving reports whether a Cluster has not executed a command because its slot is moving to another master. Other
 // slots are not affected. A command with several keys fails in this way unless all of them exist on one master, and
-// after an interrupted rebalance that lasts until an operator closes the slot.
+// after an interrupted rebalance that lasts until an operator completes or cancels the slot's migration.
 func IsSlotMoving(err error) bool {
 	return slices.Contains([]string{"TRYAGAIN", "ASK", "MOVED"}, Code(err))
 }
@@ -79,7 +79,7 @@ func IsKeyDenied(err error) bool {
 // and no reply came. It is false for a known error reply, and if there was no connection. When in doubt, it is true.
 func MayHaveRun(err error) bool {
 	if err == nil || IsReply(err) {
-		return IsUnknownReply(err) // a proxy may have lost the real reply
+		return IsUnknownReply(err) // an unrecognized error may come from a proxy that has lost the real reply
 	}
 	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
 		return false

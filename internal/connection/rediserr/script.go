@@ -8,14 +8,15 @@ import (
 )
 
 var (
-	// scriptLine finds the line in the reply to a script that has failed.
+	// scriptLine matches the line number in the error reply of a failed script.
 	scriptLine = regexp.MustCompile(`user_script:(\d+)`)
 	// scriptCall finds the commands that a script calls.
 	scriptCall = regexp.MustCompile(`\bcall\('(\w+)'`)
 )
 
-// NameCommand adds the name of the command, as a remedy, if Redis has denied a command inside the script with this
-// source. Redis 7.0 does not name it, and no version does if it was renamed. Other errors stay as they are.
+// NameCommand adds a remedy to err that names the command which Redis has denied inside a script. It finds the command
+// in the script's source, because the reply of Redis 7.0 does not name it, and no version names a renamed command.
+// Other errors are returned unchanged.
 func NameCommand(err error, source string) error {
 	if !isDeniedInScript(err) {
 		return err

@@ -19,8 +19,8 @@ func IsUnknownReply(err error) bool {
 	return !slices.ContainsFunc(mistakes, func(prefix string) bool { return strings.HasPrefix(text, prefix) })
 }
 
-// MayBeTransient reports whether err is transient, or is an unknown reply. It is for retries that nobody waits long
-// for.
+// MayBeTransient reports whether err is transient, or is an unrecognized error reply. Such a reply may be permanent, so
+// use MayBeTransient only where retries keep no caller waiting for long.
 func MayBeTransient(err error) bool { return IsTransient(err) || IsUnknownReply(err) }
 
 // MaxUnknownRetries is how often an operation is retried after unknown replies. If a proxy fails a tenth of all

@@ -2,9 +2,10 @@
 // and the duration, logs a warning if it was slow, and passes the result to the observers
 // of the client.
 //
-// A command outside any trace gets no span, unless it belongs to a call of the program (telemetry.OfCall).
+// A command outside any trace gets no span, unless it belongs to an API call that the user's program has made
+// (telemetry.OfCall).
 //
-// None of these ever contains arguments or replies.
+// Spans, metrics and logs never contain the arguments of commands, or their replies.
 package redishook
 
 import (
@@ -48,10 +49,10 @@ type hook struct {
 // are weak pointers, so that it keeps no client alive.
 var hooks sync.Map
 
-// Add adds a hook to client, unless it has one, and an observer until remove is called. Operations that take slow
-// or longer are logged as warnings, at most one a minute; a negative value means none. On a Cluster an operation
-// counts once, with its redirects. Add does nothing if client is neither a *redis.Client nor a
-// *redis.ClusterClient.
+// Add instruments client, unless an earlier call has done so, and passes the result of each operation to observe until
+// remove is called. Operations that last at least the duration slow are logged as warnings, at most one a minute. A
+// negative duration turns the warnings off. On a Cluster an operation counts once, with its redirects. Add does nothing
+// if client is neither a *redis.Client nor a *redis.ClusterClient.
 func Add(client redis.UniversalClient, tel *telemetry.Telemetry, slow time.Duration, observe Observer) (remove func()) {
 	h := &hook{
 		clientLog: &redislog.Sink{Log: tel.Log},
@@ -79,7 +80,7 @@ func addOnce[T any](client *T, fresh *hook, addHook func(redis.Hook)) *hook {
 		runtime.AddCleanup(client, func(key weak.Pointer[T]) { hooks.Delete(key) }, key)
 		addHook(fresh)
 	}
-	h, _ := stored.(*hook) // the map has no other values
+	h, _ := stored.(*hook) // the map holds only values of the type *hook
 	return h
 }
 
@@ -153,7 +154,7 @@ func (h *hook) end(ctx context.Context, op operation, err error) {
 	took := time.Since(op.began)
 	class := rediserr.Classify(ctx, err)
 	failedProbe := err != nil && health.IsProbe(ctx)
-	if !failedProbe { // the health monitor counts those itself
+	if !failedProbe { // the health monitor counts failed probes itself
 		h.notifyObservers(err, class)
 	}
 
@@ -191,13 +192,16 @@ func outcomeOf(err error, class rediserr.Class) (outcome string, failed bool) {
 	return class.String(), true
 }
 
-// markFailed records the code of the reply, or else the outcome. The text of err may contain arguments.
+// markFailed marks the span as failed, with the code of the error reply, or else with the outcome. It leaves out the
+// text of err, which may contain the command's arguments.
 func markFailed(span trace.Span, err error, outcome string) {
 	code := rediserr.Code(err)
 	if code != "" {
 		span.SetAttributes(attribute.String("db.response.status_code", code))
 	}
-	if code == "NOSCRIPT" { // usual for the first call of a script, which is then sent whole
+	// NOSCRIPT is not a failure. It is normal for the first call of a script, and the client then sends the script's
+	// source.
+	if code == "NOSCRIPT" {
 		return
 	}
 	span.SetAttributes(attribute.String("error.type", cmp.Or(code, outcome)))

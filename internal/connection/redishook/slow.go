@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// warnEvery limits the warnings of a client. When Redis stalls, all operations in flight are slow.
+// warnEvery is the shortest time between two warnings of a client. Without it, a stalled Redis would cause a warning
+// for every operation in flight.
 const warnEvery = time.Minute
 
 // blocking matches commands that wait on the server, like BLPOP and BZPOPMIN. They never count as slow.
@@ -17,14 +18,15 @@ var blocking = regexp.MustCompile("^(b[lrz].*(pop|move).*|xread.*|wait|[ps]?subs
 // slowLog warns of the slow operations of one client.
 type slowLog struct {
 	log       *slog.Logger
-	threshold time.Duration // negative: no operation is slow
+	threshold time.Duration // the duration at which an operation counts as slow; if negative, none does
 
 	mu       sync.Mutex
 	warnedAt time.Time
 	unlogged int // slow operations since warnedAt
 }
 
-// warnIfSlow logs a slow operation, with the number of those that it left out since the last warning.
+// warnIfSlow logs a warning if an operation was slow, at most once in warnEvery. The warning includes the number of
+// slow operations that were not logged since the previous warning.
 func (s *slowLog) warnIfSlow(ctx context.Context, op string, took time.Duration) {
 	if s.threshold < 0 || took < s.threshold || blocking.MatchString(op) {
 		return

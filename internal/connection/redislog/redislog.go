@@ -2,8 +2,9 @@
 // log, once for each outage.
 //
 // go-redis has one logger for the whole process, and gives it the command's context. This package sets that logger
-// before main starts, so a redis.SetLogger in or after main replaces it. One in the init function of another
-// package may run first, and is then replaced. Lines about the program's other clients still go to standard error.
+// before main starts, so a redis.SetLogger in or after main replaces it. A redis.SetLogger call in another package's
+// init function may run earlier, and its logger is then replaced. Lines about the program's other clients still go to
+// standard error.
 package redislog
 
 import (
@@ -24,10 +25,10 @@ func init() {
 	redis.SetLogger(router{others: log.New(os.Stderr, "redis: ", log.LstdFlags|log.Lshortfile)})
 }
 
-// quietFor is the time without a line after which the next one belongs to another outage.
+// quietFor is how long go-redis must have logged nothing for its next message to count as the start of a new outage.
 const quietFor = time.Minute
 
-// Sink receives the lines about one client. It is safe for concurrent use.
+// Sink receives the log messages of go-redis about one client. It is safe for concurrent use.
 type Sink struct {
 	Log *slog.Logger
 
@@ -37,12 +38,12 @@ type Sink struct {
 
 type sinkKey struct{}
 
-// NewContext returns a context for commands whose lines go to sink.
+// NewContext returns a context for Redis commands. Messages that go-redis logs about those commands go to sink.
 func NewContext(ctx context.Context, sink *Sink) context.Context {
 	return context.WithValue(ctx, sinkKey{}, sink)
 }
 
-// Discard returns a context for commands whose lines are dropped.
+// Discard returns a context for Redis commands. Messages that go-redis logs about those commands are dropped.
 func Discard(ctx context.Context) context.Context { return NewContext(ctx, nil) }
 
 // write logs the first line of an outage.
@@ -56,7 +57,8 @@ func (s *Sink) write(ctx context.Context, format string, args ...any) {
 	}
 }
 
-// router is the logger of go-redis.
+// router is installed as the logger of go-redis. It sends each message to the Sink in its context, or else to standard
+// error.
 type router struct{ others *log.Logger }
 
 // Printf implements the interface of redis.SetLogger.
@@ -70,7 +72,7 @@ func (r router) Printf(ctx context.Context, format string, args ...any) {
 	case !ours:
 		const callerInGoRedis = 3
 		_ = r.others.Output(callerInGoRedis, fmt.Sprintf(format, args...))
-	case sink != nil: // not discarded
+	case sink != nil: // the sink is nil if the context is from Discard
 		sink.write(ctx, format, args...)
 	}
 }

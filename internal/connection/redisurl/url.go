@@ -1,4 +1,4 @@
-// Package redisurl parses the URLs of Redis deployments that package redisstate documents.
+// Package redisurl parses Redis URLs, in the formats that package redisstate documents.
 package redisurl
 
 import (
@@ -30,10 +30,10 @@ type Target struct {
 	Name               string   // the name of the master that the sentinels watch, or of the embedded Redis
 	DB                 int
 	Username, Password string
-	Params             url.Values // the other parameters
+	Params             url.Values // the query parameters, except for db
 }
 
-// scheme is what the scheme of a URL says.
+// scheme holds the settings that a URL's scheme implies.
 type scheme struct {
 	kind        Kind
 	tls         bool
@@ -62,8 +62,8 @@ var (
 	errDatabase = errors.New("URL has a database that is not a number, or not 0 on a Redis Cluster")
 )
 
-// Parse parses a URL. It uses net/url only for parts, because that accepts neither several hosts nor
-// all characters in passwords, and its errors quote them.
+// Parse parses a Redis URL. It does not pass the whole URL to net/url, which rejects lists of hosts and some characters
+// in passwords, and whose errors would quote the password.
 func Parse(raw string) (Target, error) {
 	name, rest, _ := strings.Cut(strings.TrimSpace(raw), "://")
 	s, known := schemes[strings.ToLower(name)]
@@ -124,7 +124,7 @@ type parts struct {
 
 func split(text string) (parts, error) {
 	var user, password string
-	if at := strings.LastIndexByte(text, '@'); at >= 0 { // the last one: the password may contain others
+	if at := strings.LastIndexByte(text, '@'); at >= 0 { // split at the last @, because the password may contain one too
 		user, password, _ = strings.Cut(text[:at], ":")
 		text = text[at+1:]
 	}
