@@ -49,7 +49,7 @@ const WhereOptionsAre = "; the plugin has these options in Options.Redis"
 // Envelope holds the settings for encoding and decoding. The zero value neither compresses
 // nor encrypts, and decodes all values that need no key. It is safe for concurrent use.
 type Envelope struct {
-	Compression string                 // S2 or Zstd; anything else is none
+	Compression string                 // S2 or Zstd; any other value turns compression off
 	Keys        *Ring                  // may be nil
 	Required    bool                   // reject values that are not encrypted
 	Limit       int                    // largest decompressed size in bytes; below 1 MiB it counts as 1 MiB
@@ -83,7 +83,7 @@ func (e Envelope) appendBody(head []byte, family, id string, plain []byte) []byt
 	if key == nil {
 		return append(head, body...)
 	}
-	head[flagsAt] |= flagEncrypted // before the encryption, which authenticates the flags
+	head[flagsAt] |= flagEncrypted // set the flag first, because the encryption authenticates the flags
 	return e.encrypt(key, head, body, family, id)
 }
 
@@ -106,7 +106,8 @@ func (e Envelope) openBody(head, body []byte, family, id string) ([]byte, error)
 	return decompress(flags, decrypted, e.limit())
 }
 
-// minLimit lets processes with a small MaxConfigBytes read what others saved.
+// minLimit is the lowest limit on the decompressed size, in bytes. It lets a process with a small MaxConfigBytes read
+// the larger values that other processes have saved.
 const minLimit = 1 << 20
 
 func (e Envelope) limit() int { return max(e.Limit, minLimit) }
@@ -128,7 +129,7 @@ func (e Envelope) UsesNewestKey(v Value) bool {
 	return v.IsEncrypted() && bytes.HasPrefix(v.body, key.mark)
 }
 
-// encrypt appends the mark of the key and the encrypted body to head.
+// encrypt appends key.mark, which identifies the key, and the encrypted body to head.
 func (e Envelope) encrypt(key *Key, head, body []byte, family, id string) []byte {
 	e.countUse(key, telemetry.Encrypted)
 	authenticated := additionalData(key, head, family, id)

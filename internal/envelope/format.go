@@ -10,7 +10,7 @@ import "fmt"
 // their positions, so that every writer can keep a previous version that it cannot read.
 const (
 	formatVersion = 1
-	lastVersion   = 31 // versions are control characters, which no text starts with
+	lastVersion   = 31 // versions are control characters, so plain text is never mistaken for a header
 
 	versionAt   = 0
 	flagsAt     = 1

@@ -24,7 +24,7 @@ const (
 
 // Key is an encryption key.
 type Key struct {
-	ID string // stored values contain it
+	ID string // stored with each value that the key encrypts
 	// mark starts each body that the key encrypted. It holds the id, and check bytes that
 	// distinguish keys with the same id. So a process that has the wrong key can report that
 	// instead of a corrupt value.
@@ -77,7 +77,7 @@ func (r *Ring) Set(keys []*Key) error {
 	return nil
 }
 
-// Require keeps NoKey out of the ring for good. It returns an error if the ring has that entry.
+// Require makes all later calls of Set reject NoKey. It returns an error if the ring already contains NoKey.
 func (r *Ring) Require() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

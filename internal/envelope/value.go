@@ -36,7 +36,7 @@ type Sum [sha256.Size]byte
 // String returns SumPrefix and 64 lowercase hex digits.
 func (s Sum) String() string { return SumPrefix + hex.EncodeToString(s[:]) }
 
-// ValidSum reports whether String can return text.
+// ValidSum reports whether text has the format of Sum.String.
 func ValidSum(text string) bool {
 	digits, ok := strings.CutPrefix(text, SumPrefix)
 	return ok && len(digits) == 2*sha256.Size && strings.Trim(digits, "0123456789abcdef") == ""

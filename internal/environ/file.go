@@ -99,8 +99,8 @@ const maxPasswordFile = 64 << 10
 func ReadPassword(file string) (string, error) {
 	info, err := os.Stat(file)
 	switch {
-	case err != nil: // ReadText reports it
-	case !info.Mode().IsRegular(): // a pipe would block
+	case err != nil: // ReadText below reports the error
+	case !info.Mode().IsRegular(): // reading a pipe would block
 		return "", errors.New("it is not a regular file")
 	case info.Size() > maxPasswordFile:
 		return "", errors.New("it is larger than 64 KiB")

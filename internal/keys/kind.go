@@ -2,15 +2,15 @@ package keys
 
 import "strings"
 
-// Kind is a group of keys, as operators know it.
+// Kind is a category of keys, under the name that is shown to operators.
 type Kind string
 
 // The kinds of keys.
 const (
 	KindEvents   Kind = "events"
-	KindConfigs  Kind = "configs" // with cached states, metadata and sessions
+	KindConfigs  Kind = "configs" // includes cached states, metadata and sessions
 	KindPayloads Kind = "payloads"
-	KindLocks    Kind = "locks" // with limits, and the few keys that processes share
+	KindLocks    Kind = "locks" // includes limits, and the few keys that processes share
 	KindOthers   Kind = "others' keys"
 )
 

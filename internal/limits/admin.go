@@ -40,8 +40,8 @@ func NewAdmin(client redis.UniversalClient, space keys.Space) *Admin {
 
 // Change says who changes a limit, and for how long.
 type Change struct {
-	By  string        // shown by List; up to 1024 bytes
-	For time.Duration // 0: until Reset
+	By  string        // the operator's name, which List shows; up to 1024 bytes
+	For time.Duration // how long the change applies; 0 means until Reset
 }
 
 func (c Change) check() error {
@@ -62,8 +62,9 @@ func (c Change) setting(value int, now millis) setting {
 	return s
 }
 
-// Set overrides a limit with the nonzero fields of to. An earlier override of the other value stays, and so does a
-// pause. When a temporary change ends, what is left of an earlier one applies again. No worker has to use the name yet.
+// Set overrides a limit with the nonzero fields of to. For a zero field, any earlier override stays in place, and so
+// does a pause. When a temporary override expires, the earlier override applies again unless it has expired too. Set
+// also works for a limit that no worker uses yet.
 func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
 	if err := errors.Join(checkID(id), checkOverride(id, to), c.check()); err != nil {
 		return fmt.Errorf("limits: set: %w", err)
@@ -87,7 +88,7 @@ func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
 	})
 }
 
-// Pause lets nothing start under a limit. It never shortens an earlier pause.
+// Pause keeps activities from starting under a limit. It never shortens an earlier pause.
 func (a *Admin) Pause(ctx context.Context, id ID, c Change) error {
 	if err := errors.Join(checkID(id), c.check()); err != nil {
 		return fmt.Errorf("limits: pause: %w", err)
@@ -172,7 +173,7 @@ func checkOverride(id ID, to Values) error {
 	return nil
 }
 
-// update changes the override of one limit in a transaction, and drops those that have ended.
+// update changes the override of one limit in a transaction, and drops the expired overrides of all limits.
 func (a *Admin) update(ctx context.Context, op string, id ID, change func(o *override, now millis)) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
@@ -195,7 +196,8 @@ func (a *Admin) update(ctx context.Context, op string, id ID, change func(o *ove
 
 // transact reads a key, and runs the commands that write adds. It starts over if the key has changed meanwhile.
 func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.Pipeliner, stored string, now millis)) error {
-	// Times from before and after a step of the clock must not be mixed. A user without EVAL leaves that to the workers.
+	// If Redis' clock was set back, correct the stored times first, so that they match the times written below. If this
+	// Redis user may not run scripts, continue anyway: the workers make the same correction.
 	if err := clockScript.Run(ctx, a.client, clockKeys(a.space)).Err(); isOutage(wrap("read the clock", err)) {
 		return err
 	}
@@ -220,7 +222,8 @@ func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.
 		if !errors.Is(err, redis.TxFailedErr) {
 			return err
 		}
-		backoff.Sleep(ctx, rand.N(10*time.Millisecond)) // another change was quicker; Watch notices the end of ctx
+		// A concurrent change came first, so retry. If ctx is done, the next Watch fails and ends the loop.
+		backoff.Sleep(ctx, rand.N(10*time.Millisecond))
 	}
 }
 
@@ -233,9 +236,9 @@ func valueOf(get *redis.StringCmd) (string, error) {
 	return value, err
 }
 
-// List returns the limits that a worker uses or that have an override, a pause or a backoff, the queue limits of the
-// last day, and the locks that have waiters, by name and kind. It knows no holders: see Lister. With ids, it
-// returns only those.
+// List returns the limits that a worker uses or that have an override, a pause or a backoff. It also returns the queue
+// limits that were used in the last day, and the locks that have waiters. The result is sorted by name and kind, and
+// lacks the holders, which Lister adds. If ids are given, List returns only the entries with those ids.
 func (a *Admin) List(ctx context.Context, only ...ID) ([]Status, error) {
 	all, err := a.list(ctx, only)
 	return all, wrap("list", err)
@@ -325,7 +328,8 @@ func (a *Admin) readClock(ctx context.Context) (time.Time, error) {
 	return server.Time(ctx).Result()
 }
 
-// readReports returns the reports that have not expired, by the name of their process. See parseReport for only.
+// readReports returns the reports that have not expired, sorted by process name. If only is not empty, it decodes only
+// those limits of each report.
 func (a *Admin) readReports(ctx context.Context, only []ID) ([]report, error) {
 	processes, err := a.readMembers(ctx, a.space.LimitReports())
 	if err != nil {

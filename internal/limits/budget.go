@@ -2,18 +2,19 @@ package limits
 
 import "time"
 
-// budget is a View's copy of the token budget of a task queue. Its methods change it as sync.lua changes the original.
+// budget is a View's copy of the token budget of a task queue. Its methods change it in the same way as sync.lua
+// changes the budget in Redis.
 type budget struct {
-	known  bool      // Redis has been asked for it
+	known  bool      // the budget has been read from Redis at least once
 	rate   int       // the tokens per minute from which paidAt was computed; 0: there is no budget
-	paidAt time.Time // when it is out of debt
-	pullAt time.Time // when it admits the next task; see View.Expect
+	paidAt time.Time // when the debt is paid off
+	pullAt time.Time // when a worker may pull the next task; see View.Expect
 
-	unsent charges // in no batch yet
-	sent   charges // in the batch that Redis has not confirmed
+	unsent charges // the charges that have not been sent to Redis yet
+	sent   charges // the charges that were sent, but that Redis has not confirmed
 }
 
-// charges are numbers of tokens. As floats, their sums cannot overflow.
+// charges counts the tokens passed to View.Spend and View.Expect. The counts are floats, so that their sums cannot overflow.
 type charges struct{ spent, expected float64 }
 
 // setRate changes the rate, and recomputes when the debt is paid off. The number of tokens owed does not change.
@@ -33,8 +34,8 @@ func (b *budget) debt(now time.Time) float64 { return b.tokensIn(max(b.paidAt.Su
 
 func (b *budget) tokensIn(d time.Duration) float64 { return d.Minutes() * float64(b.rate) }
 
-// timeFor returns how long the budget needs to earn the tokens. The result is capped at the time from the deepest debt
-// to a full budget.
+// timeFor returns how long the budget needs to refill by this many tokens. The result is capped at MaxDelay + Burst,
+// the time it takes to refill completely from the largest possible debt.
 func (b *budget) timeFor(tokens float64) time.Duration {
 	const most = float64(MaxDelay + Burst)
 	if b.rate == 0 {
@@ -62,8 +63,8 @@ func (b *budget) add(c charges, now time.Time) {
 	b.unsent.expected += c.expected
 }
 
-// forgetRepaid drops the unsent tokens that the copy has earned back since. A process that cannot send for hours would
-// otherwise charge them all at the end.
+// forgetRepaid drops the unsent tokens for which the local budget has already refilled. Without this, a process that
+// cannot send for hours would charge all tokens of those hours when it can send again.
 func (b *budget) forgetRepaid(now time.Time) {
 	b.unsent = charges{spent: min(b.unsent.spent, b.debt(now)+b.tokensIn(Burst))}
 }

@@ -1,7 +1,7 @@
 // Package limits keeps what all workers have to know about a limit besides its permits: an operator's overrides,
 // and the time before which nothing starts. It lives in the main Redis. Package locking has the permits.
 //
-// A worker process has one View. On-call commands use an Admin, and a Lister for the holders.
+// A worker process has one View. The commands for operators use an Admin, and a Lister to find the holders of permits.
 //
 //	id := limits.ID{Kind: limits.Named, Name: "anthropic"}
 //	state, err := view.Read(ctx, id, limits.Values{Concurrency: 20}) // the code's values
@@ -10,7 +10,7 @@
 //
 // # Three times
 //
-// Each is stored apart, by Redis' clock, and the latest wins.
+// A limit has three times before which nothing starts. They are stored separately, on Redis' clock, and the latest one applies.
 //
 //	budget    View.Spend moves it by tokens ÷ rate. It is never more than Burst behind the clock, so an unused
 //	          budget allows that many seconds of tokens at once. Only queue limits have one. Its rate is stored
@@ -23,8 +23,8 @@
 // Views and Admins note Redis' clock in a key, once a second at most. The first to find the clock behind that time moves
 // the stored times back by as much (clock.lua), so every wait and override lasts for the time that it had left.
 //
-// A fourth time stops no start. It spaces the polls of all workers by the tokens that a task is expected to spend
-// (View.Expect), so that they do not all pull tasks when a debt ends.
+// A fourth time delays polls instead of starts. It spaces the polls of all workers by the tokens that a task is
+// expected to spend (View.Expect), so that they do not all pull tasks when a debt ends.
 //
 // # How it works
 //

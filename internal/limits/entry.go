@@ -4,15 +4,15 @@ import "time"
 
 // entry is what a View knows about one limit or lock.
 type entry struct {
-	base   Values // the highest concurrency that a caller has given lately, with its rate
+	base   Values // the values in the code; if recent callers disagree, the values with the highest concurrency
 	baseAt time.Time
 	usedAt time.Time
 
-	backoff time.Time // the end of a backoff of this process, until Redis has confirmed it
-	budget  budget    // only of a queue; see budgetOf
+	backoff time.Time // when this process's own backoff ends; cleared once Redis has stored the backoff
+	budget  budget    // used only for queue limits; see budgetOf
 	census  *census   // nil unless the limit has had an override lately
 
-	changed  chan struct{} // nil while nobody listens
+	changed  chan struct{} // the channel for State.Changed; nil while nobody listens
 	reported summary       // the state that the listeners have last seen
 }
 

@@ -11,7 +11,8 @@ const (
 	queueMemory = 24 * time.Hour
 	// pollerMemory is for how long Temporal lists a worker after its last poll.
 	pollerMemory = 5 * time.Minute
-	// pollerGrace is by how much a worker's last poll may follow its last report, with the difference of the clocks.
+	// pollerGrace is how long after its last report a worker may poll and still count as having the limit. It also
+	// allows for the difference between the clocks of Redis and Temporal.
 	pollerGrace = 15 * time.Second
 	// maxIdentities is the maximum number of worker identities that a process reports for one task queue. It keeps the
 	// newest.
@@ -33,8 +34,8 @@ func (k known) memory() time.Duration {
 	return queueMemory
 }
 
-// known returns the arguments with which storeReport remembers the report's queue limits and worker identities after
-// the report has expired: each member of the set of known limits, followed by its TTL in ms.
+// known returns the arguments that make storeReport remember the report's queue limits and worker identities after the
+// report has expired. The arguments are pairs: a member for the sorted set, and the member's TTL in ms.
 func (r report) known() (args []any) {
 	add := func(k known) {
 		member, _ := json.Marshal(k) // strings and numbers can always be encoded
@@ -53,9 +54,10 @@ func (r report) known() (args []any) {
 	return args
 }
 
-// PollersWithoutLimit returns those pollers of a task queue that do not have its limit, sorted. lastPolls has the
-// time of each one's last poll, by identity. It returns none if a worker does not report its identity: one of version
-// 0.5.0, one whose client lacks the plugin, or one that has not polled yet.
+// PollersWithoutLimit returns the sorted identities of the workers that poll a task queue without obeying its limit.
+// lastPolls has the time of each worker's last poll, by identity. The result is empty if any worker with the limit has
+// not reported its identity, because that worker could be any of the pollers. That happens if the worker has version
+// 0.5.0, if its client lacks the plugin, or if it has not polled yet.
 func PollersWithoutLimit(s Status, lastPolls map[string]time.Time) (identities []string) {
 	if s.hasAnonymousWorker {
 		return nil

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	// Burst is how much of an unused token budget is saved up.
+	// Burst caps the tokens that an unused budget saves up: at most as many as it refills in this time.
 	Burst = 10 * time.Second
 	// MaxDelay caps a backoff and the debt of a budget, so that one bad number cannot stop a fleet for a day.
 	MaxDelay = time.Hour
-	// MaxConcurrency is the highest override. Package locking counts no more permits.
+	// MaxConcurrency is the highest concurrency that an override may set. Package locking supports no more permits than that.
 	MaxConcurrency = 10_000
 )
 
@@ -29,7 +29,7 @@ type Kind string
 const (
 	Queue Kind = "queue" // the limit of a task queue
 	Named Kind = "limit" // a limit of WithLimit
-	Lock  Kind = "lock"  // no limit: only the waiters of a lock are counted
+	Lock  Kind = "lock"  // a lock, which this package tracks only to count its waiters
 
 	Account Kind = "account" // a provider's account, which is listed with the limits; package accounts keeps it
 )
@@ -40,7 +40,7 @@ type ID struct {
 	Name string
 }
 
-// String returns the stored form.
+// String returns the id as it is stored in Redis, "<kind>:<name>".
 func (id ID) String() string { return string(id.Kind) + ":" + id.Name }
 
 func parseID(stored string) ID {
@@ -48,7 +48,7 @@ func parseID(stored string) ID {
 	return ID{Kind: Kind(kind), Name: name}
 }
 
-// Values are the numbers of a limit.
+// Values are the concurrency and the token budget of a limit.
 type Values struct {
 	Concurrency     int `json:"concurrency,omitempty"`
 	TokensPerMinute int `json:"tokens,omitempty"` // 0: no budget
@@ -66,7 +66,7 @@ const (
 	Unavailable Reason = "unavailable" // Redis has not responded for a second, or not yet
 )
 
-// State is what applies to a limit now.
+// State has the current values of a limit, and says whether activities may start under it.
 type State struct {
 	// Values are the numbers in the workers' code, with an operator's overrides applied.
 	Values
@@ -80,12 +80,14 @@ type State struct {
 	NotBefore time.Time
 	// Debt is the number of tokens by which the budget is overdrawn, or 0.
 	Debt int
-	// Paced is true while the budget is needed for the tasks that workers have pulled already. See View.Expect.
+	// Paced is true while workers should pull no more tasks, because the tasks already pulled are expected to use up
+	// the token budget. See View.Expect.
 	Paced bool
 	// Changed is closed when Concurrency, Highest, Reason or Paced may have changed, also by the passing of time.
 	Changed <-chan struct{}
 
-	census *census // set only if a request with this state counts the higher permits; see View.NoteGrant
+	// census is set if a permit request made with this state may lower Highest for later requests; see View.NoteGrant.
+	census *census
 }
 
 // Why describes for people why an activity waits for the limit, as in "waiting for limit anthropic (5 of 5 in use)".

@@ -18,7 +18,7 @@ type Lister struct {
 	Reports func(ctx context.Context, only ...ID) ([]Status, error)
 	// Permits scans the lock masters, unless the locklist.Query of the context names the permits to read.
 	Permits func(context.Context) ([]Permit, error)
-	// Scanner has the scans for previews. It outlives the Lister.
+	// Scanner runs the background scans for a Preview, and keeps their last result. It outlives the Lister.
 	Scanner *Scanner
 }
 
@@ -87,7 +87,8 @@ func (l Lister) listOnly(ctx context.Context, reported []Status, ids []ID) ([]St
 }
 
 // preview returns the result of a new scan if that is quick. Otherwise it reads the limits that workers report or that
-// the last scan has found, while the scan continues. If no recent scan has succeeded, it also returns the latest one.
+// the last scan has found, while the scan continues. If no recent scan has succeeded, the list may be incomplete, and
+// preview returns the running or failed scan as missing.
 func (l Lister) preview(ctx context.Context, reported []Status) (all []Status, missing *scan, _ error) {
 	latest, isNew := l.Scanner.startIfDue(ctx, l.scan)
 	if isNew && latest.succeedsWithin(ctx, locklist.QuickScan) {
@@ -156,7 +157,7 @@ func sizesOf(reported []Status, scanned []Permit) map[ID]int {
 func mostUrgentFirst(reported []Status, sizes map[ID]int) []ID {
 	urgency := make(map[ID]int)
 	for _, s := range reported {
-		hasUnseenWaiters := s.Kind == Queue && len(s.Workers) > 0 // they wait in Temporal
+		hasUnseenWaiters := s.Kind == Queue && len(s.Workers) > 0 // a queue limit's waiters are in Temporal's backlog
 		if s.Waiters > 0 || hasUnseenWaiters {
 			urgency[s.ID] = 1
 		}

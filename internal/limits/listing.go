@@ -7,7 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// listing combines what Redis has about each name.
+// listing merges the reports, overrides and backoffs from Redis into one Status for each limit or lock.
 type listing struct {
 	now  millis
 	byID map[string]*Status

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// peakMemory is for how long after an override its higher permits are still counted. A workflow may hold one
-// for weeks (RunLimited).
+// peakMemory is how long workers keep checking the extra permits of an override after the override has ended. With
+// RunLimited, a workflow may hold such a permit for weeks.
 const peakMemory = 90 * 24 * time.Hour
 
 // millis is a time on Redis' clock, in milliseconds since 1970.
@@ -23,17 +23,18 @@ func (m millis) time() time.Time {
 	return time.UnixMilli(int64(m))
 }
 
-// setting is one thing that an operator has set. The zero value is not set.
+// setting is a concurrency, a token budget or a pause that an operator has set. The zero value means that nothing is set.
 type setting struct {
 	Value int    `json:"value,omitempty"`
 	By    string `json:"by,omitempty"`
 	At    millis `json:"at"`
-	Until millis `json:"until,omitempty"` // 0: until a reset
+	Until millis `json:"until,omitempty"` // when the setting expires; 0 if it lasts until a reset
 	// Then is an earlier setting that applies again after Until. Version 0.5.0 ignores it.
 	Then *setting `json:"then,omitempty"`
 }
 
-// at returns the setting that applies at a time: s, one that follows it, or the zero value.
+// at returns the setting that applies at the given time: the first unexpired one of s, s.Then and so on, or else the
+// zero value.
 func (s setting) at(now millis) setting {
 	switch {
 	case s.Until == 0 || now < s.Until:
@@ -46,7 +47,8 @@ func (s setting) at(now millis) setting {
 
 func (s setting) appliesAt(now millis) bool { return s.at(now).At != 0 }
 
-// over returns s, followed by what is left of an earlier setting when s ends.
+// over returns s as the replacement of an earlier setting. If the earlier setting outlasts s, it becomes s.Then, so
+// that it applies again when s expires.
 func (s setting) over(earlier setting) setting {
 	if s.Until != 0 && earlier.appliesAt(s.Until) {
 		s.Then = new(earlier.at(s.Until))
@@ -54,7 +56,7 @@ func (s setting) over(earlier setting) setting {
 	return s
 }
 
-// end returns when s and all that follow it have ended, or 0 for never.
+// end returns when the last setting in the chain of s.Then expires, or 0 if it never does.
 func (s setting) end() millis {
 	if s.Then != nil {
 		return s.Then.end()

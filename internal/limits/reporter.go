@@ -12,15 +12,17 @@ import (
 )
 
 const (
-	// reportEvery is the interval of reports. It grows by that much for each namesPerReport names, so that a
-	// process writes about 50 KB a second at most.
+	// reportEvery is the base interval between two reports. Every namesPerReport names in the report add another
+	// reportEvery, so that a process writes about 50 KB a second at most.
 	reportEvery    = time.Second
 	namesPerReport = 500
 	// reportGrace is for how long Redis keeps a report after the next one was due.
 	reportGrace = 5 * time.Second
-	// repeatAfter is for how long a report that has not changed is not stored again. It is well within reportGrace.
+	// repeatAfter is how long a process waits before it stores an unchanged report again. It is well below reportGrace,
+	// so the stored report does not expire meanwhile.
 	repeatAfter = 2500 * time.Millisecond
-	// returnGrace is for how long a requeued attempt still counts after its delay: Temporal's timers are that late.
+	// returnGrace is how long a requeued activity still counts as a waiter after its retry delay is over. Temporal's
+	// timers can fire that much too late.
 	returnGrace = time.Second
 )
 
@@ -31,25 +33,25 @@ type Reporter struct {
 	process string // the name of this process, as operators see it
 
 	mu      sync.Mutex
-	tallies map[ID]*tally // each lasts as long as the View's entry
+	tallies map[ID]*tally // a tally is deleted when the View forgets its limit or lock
 }
 
 // tally holds a Reporter's waiters, starts and pollers for one limit or lock.
 type tally struct {
 	waiters    map[string]*waiter
 	starts     starts
-	identities []string // under which this process polls the task queue
+	identities []string // the worker identities under which this process polls the task queue
 }
 
 // waiter is an activity that waits for a limit or a lock, in this process or requeued by it.
 type waiter struct {
 	since time.Time
-	until time.Time // zero while it is in this process
+	until time.Time // when a requeued activity stops counting; zero while it waits in this process
 }
 
-// CountWaiter counts an activity as a waiter in Admin.List, until the returned function is called. If the attempt
-// was requeued, pass the delay to it, and else 0: the activity then counts until it is due on some worker again.
-// activity identifies it over all its attempts, and since is when it began to wait.
+// CountWaiter counts an activity as a waiter in Admin.List, until done is called. If the attempt was requeued, pass the
+// retry delay to done, and the activity keeps counting until its next attempt is due. Otherwise pass 0. activity must
+// be the same for all attempts of the activity, and since is when it started to wait.
 func (r *Reporter) CountWaiter(id ID, activity string, since time.Time) (done func(requeuedFor time.Duration)) {
 	r.view.touch(id)
 	r.mu.Lock()
@@ -61,7 +63,7 @@ func (r *Reporter) CountWaiter(id ID, activity string, since time.Time) (done fu
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		switch {
-		case waiters[activity] != w: // a later attempt has taken its place
+		case waiters[activity] != w: // a later attempt has replaced this waiter
 		case requeuedFor > 0:
 			w.until = time.Now().Add(requeuedFor + returnGrace)
 		default:
@@ -86,7 +88,7 @@ func (r *Reporter) NotePoller(queue, identity string) {
 	defer r.mu.Unlock()
 	if t := r.tallyOf(id); identity != "" && !slices.Contains(t.identities, identity) {
 		kept := t.identities[max(len(t.identities)-maxIdentities+1, 0):]
-		t.identities = append(slices.Clone(kept), identity) // a report may have the old slice
+		t.identities = append(slices.Clone(kept), identity) // copy, because a report may still use the old slice
 	}
 }
 

@@ -12,7 +12,8 @@ const (
 	// The pause after a failed scan is also at least a backoff, which doubles from minScanBackoff to maxScanBackoff.
 	minScanBackoff = 4 * time.Second
 	maxScanBackoff = time.Minute
-	// maxScanOverdue is how long the next scan may be overdue, because nobody looked, before the last result is outdated.
+	// maxScanOverdue is how long the last result stays current after the next scan was due. Scans start only on
+	// request, so a scan becomes overdue while nobody lists the limits.
 	maxScanOverdue = time.Minute
 )
 
@@ -25,7 +26,7 @@ type Scanner struct {
 	due       time.Time
 	backoff   time.Duration // 0 after a success
 	permits   []Permit      // the result of the last successful scan
-	isCurrent bool          // no scan has failed or been left out since then
+	isCurrent bool          // false if a later scan has failed, or was overdue by more than maxScanOverdue
 }
 
 // startIfDue returns the latest scan, and whether this call has started it. The scan outlives ctx.

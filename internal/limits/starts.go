@@ -11,13 +11,14 @@ const (
 	// long it keeps the count of a period.
 	startsStep   = 10 * time.Second
 	startsMemory = 5 * time.Minute
-	// A rate covers at least rateWindow, and then goes further back until it has rateStarts. So it follows a busy
-	// limit quickly, and is still known for one with slow activities.
+	// The rate of starts is measured over at least the last rateWindow. The window is extended into the past until it contains
+	// rateStarts starts. So the rate adapts quickly for a busy limit, and is still known for a limit with slow activities.
 	rateWindow = 30 * time.Second
 	rateStarts = 20
 )
 
-// starts counts the activities that have started under a limit, by the beginning of their step on Redis' clock.
+// starts counts the activities that have started under a limit, in periods of startsStep. The key is the beginning of
+// the period, on Redis' clock.
 type starts map[millis]int
 
 // recent forgets old counts and those from before the clock was set back, and returns a copy of the others.
@@ -29,15 +30,16 @@ func (s starts) recent(now millis) starts {
 	return maps.Clone(s)
 }
 
-// perMinute returns the present rate. It leaves out the idle time before the first start that it covers. It is 0 until
-// the starts span two steps, since free permits are all taken at the same time.
+// perMinute returns the current number of starts per minute. Idle time before the oldest start in the window does not
+// count. The result is 0 until there are starts in two periods, because the first activities take all free permits at
+// the same moment, which says nothing about the rate.
 func (s starts) perMinute(now millis) float64 {
 	var count, first int
 	var window time.Duration
 	for _, step := range slices.Backward(slices.Sorted(maps.Keys(s))) {
 		count += first
 		first = s[step]
-		window = now.time().Sub(step.time()) - startsStep // from the end of the first step, which may be partly idle
+		window = now.time().Sub(step.time()) - startsStep // leave out the oldest period, which may be partly idle
 		if window >= rateWindow && count >= rateStarts {
 			break
 		}

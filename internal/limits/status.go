@@ -30,24 +30,25 @@ type Status struct {
 	// activities may start. NotBefore is that end, or zero for a pause that lasts until a reset.
 	Reason    Reason
 	NotBefore time.Time
-	// TokensLeft is what the budget allows now. It is negative in debt, and 0 without a budget.
+	// TokensLeft is the number of tokens that may be spent now. It is negative while the budget is in debt, and 0
+	// without a budget.
 	TokensLeft int
 	// Waiters is the number of activities that wait in workers or were requeued by them, without Temporal's
 	// backlog. OldestWait is for how long the first of them has waited.
 	Waiters    int
 	OldestWait time.Duration
-	// StartsPerMinute is how many activities have started lately: in the last 30 s, or up to 5 minutes if there were few
-	// starts. It is 0 for the first seconds. Workers of version 0.5.0 do not count.
+	// StartsPerMinute is the rate at which activities have started in the last 30 s, or in up to 5 minutes if there were few
+	// starts. It is 0 for the first seconds of a limit's use. Starts on workers of version 0.5.0 are not counted.
 	StartsPerMinute float64
 
 	// Account is nil unless the Kind is "account". An account has only a name, Waiters, and a backoff after a rejection.
 	Account *AccountStatus
 
-	// For PollersWithoutLimit.
-	pollersSeen        map[string]time.Time // the last report, by identity
+	// PollersWithoutLimit uses these two fields.
+	pollersSeen        map[string]time.Time // when each worker identity was last reported
 	hasAnonymousWorker bool
 
-	peakConcurrency int // the highest recent value, whose permits may still be held
+	peakConcurrency int // the highest recent concurrency; permits up to this number may still be held
 }
 
 // HighestPermit returns the highest permit of a limit that may be held, according to the reports and the overrides.
@@ -57,10 +58,10 @@ func HighestPermit(s Status) int {
 
 // AccountStatus is what a provider has reported about one of its accounts.
 type AccountStatus struct {
-	// Buckets are its limits, by name. There are none if the provider reports none.
+	// Buckets are the account's rate limits, sorted by name. There are none if the provider reports none.
 	Buckets []Bucket
-	// Cause is why requests wait, for people. DrainsAt estimates when the last of them is sent. Both are zero
-	// without waiters, except that Cause names the provider's code for an account that is out of credit.
+	// Cause is a readable explanation of why requests wait. DrainsAt estimates when the last waiting request is sent. Both are
+	// zero if no request waits, with one exception: if the account is out of credit, Cause names the provider's error code.
 	Cause    string
 	DrainsAt time.Time
 }
@@ -69,12 +70,12 @@ type AccountStatus struct {
 type Bucket struct {
 	Name       string // such as "requests", "tokens", "input tokens" or "requests per day"
 	Left, Size int64
-	PerMinute  float64 // its refill; 0 for a fixed window
+	PerMinute  float64 // the refill rate; 0 for a fixed window
 
 	resetsAt time.Time
 }
 
-// WithReset returns the bucket of a fixed window that ends at a time.
+// WithReset returns a copy of b whose fixed window ends at the given time.
 func WithReset(b Bucket, at time.Time) Bucket {
 	b.resetsAt = at
 	return b
@@ -86,8 +87,8 @@ func ResetOf(b Bucket) time.Time { return b.resetsAt }
 // Worker is one process that uses a limit.
 type Worker struct {
 	Process string
-	Base    Values // in its code; of several concurrencies, the highest
-	Uses    Values // after the overrides that it knows
+	Base    Values // the values in the worker's code; if it uses several concurrencies, the highest
+	Uses    Values // Base with the overrides that the worker knows of
 }
 
 // Holder holds one permit of a limit.
@@ -114,16 +115,17 @@ type Backlog struct {
 // Describer returns the backlog of a task queue. private.Of returns the Describer of a *worker.StatusSource.
 type Describer func(ctx context.Context, namespace, taskQueue string) (Backlog, error)
 
-// Override is one thing that an operator has set.
+// Override is a concurrency, a token budget or a pause that an operator has set.
 type Override struct {
 	Value int // 0 for a pause
 	By    string
 	At    time.Time
-	Until time.Time // zero: until a reset
+	Until time.Time // when the override expires; zero if it lasts until a reset
 	Then  *Override // an earlier one that applies again after Until, or nil
 }
 
-// setBudget reads a stored budget as the workers will: at the effective rate, and no deeper in debt than its cap.
+// setBudget sets DebtUntil and TokensLeft from the budget stored in Redis. Like the workers, it converts the debt to
+// the effective rate, and caps the debt at MaxDelay.
 func (s *Status) setBudget(paidAt, rate string, now time.Time) {
 	b := budget{rate: s.Effective.TokensPerMinute, paidAt: now.Add(min(parseMicros(paidAt).Sub(now), MaxDelay))}
 	_, _ = fmt.Sscan(rate, &b.rate) // version 0.5.0 stores no rate
@@ -172,7 +174,8 @@ func WithHolders(listed []Status, permits []Permit) []Status {
 		s := byID[permit.ID]
 		s.ID = permit.ID
 		s.Holders = append(s.Holders, permit.Holder)
-		if len(s.Workers) == 0 && permit.IgnoresOverrides { // no report has the value in the code
+		if len(s.Workers) == 0 && permit.IgnoresOverrides {
+			// No worker reports the configured concurrency, so take it from the permit.
 			s.Base.Concurrency = max(s.Base.Concurrency, permit.Concurrency)
 		}
 		if len(s.Workers) == 0 && s.Concurrency == nil {

@@ -44,7 +44,7 @@ const (
 type syncer struct {
 	*View
 	number      int  // the number of the last batch of charges
-	unconfirmed bool // Redis has not confirmed that batch; it does not change until then
+	unconfirmed bool // Redis has not confirmed the last batch, so each sync resends it unchanged
 }
 
 // request is what one sync sends.
@@ -85,7 +85,8 @@ func isOutage(err error) bool {
 	return errors.Is(err, rediserr.ErrUnavailable) || errors.Is(err, rediserr.ErrClosed) || rediserr.IsShutOut(err)
 }
 
-// flush sends what is unsent: an unconfirmed batch, and then the rest.
+// flush syncs until Redis has all spent tokens and backoffs of this process, or a sync fails. An unconfirmed batch is
+// sent first.
 func (s *syncer) flush() {
 	for s.hasUnsent() {
 		if err := s.sync(); err != nil {
@@ -116,7 +117,7 @@ func (s *syncer) sync() error {
 	}
 	reply, err := syncScript.Run(ctx, s.client, req.keys, req.args...).StringSlice()
 	var unknown rediserr.UnknownRetries
-	for unknown.Wait(ctx, err) { // Redis ignores a batch that it has already got
+	for unknown.Wait(ctx, err) { // a retry is safe, because Redis charges each batch only once
 		reply, err = syncScript.Run(ctx, s.client, req.keys, req.args...).StringSlice()
 	}
 	if err == nil {
@@ -188,7 +189,7 @@ func (s *syncer) knowsBackoffBeyondCap(now time.Time) bool {
 	return false
 }
 
-// beginBatch moves what is unsent into a new batch. The caller holds the mutex.
+// beginBatch moves the unsent charges of all budgets into a new batch. The caller holds the mutex.
 func (s *syncer) beginBatch() {
 	s.number++
 	for _, e := range s.entries {
@@ -206,7 +207,7 @@ func (s *syncer) accept(req request, reply []string) error {
 		return fmt.Errorf("an unknown reply of %d elements", len(reply))
 	}
 	redisNow := parseMicros(reply[0])
-	overrides, backoffs := s.overrides, s.backoffs // only this goroutine changes them
+	overrides, backoffs := s.overrides, s.backoffs // no lock is needed: only this goroutine changes them
 	if reply[1] != unchanged {
 		overrides = parseTable[override](reply[1])
 	}
@@ -237,7 +238,7 @@ func (s *syncer) accept(req request, reply []string) error {
 		s.budgetOf(id, e, now).charge(e.budget.unsent, now)
 		s.notify(id, e, now)
 	}
-	if resumed { // callers of Read are waiting
+	if resumed { // the View was stale, so callers of Read may be waiting
 		s.notifyAll(now)
 	}
 	return nil

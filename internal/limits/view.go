@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// syncEvery is the interval at which a View reads Redis while it has names.
+	// syncEvery is the interval at which a View reads Redis while any limit or lock is in use.
 	syncEvery = 200 * time.Millisecond
-	// idleSyncEvery replaces syncEvery once the process has neither got a permit nor spent tokens or backed off for
-	// idleAfter, because managed services bill commands. No activity starts on outdated state, because each grant is
-	// followed by a Sync.
+	// idleSyncEvery is the longer interval of an idle process, which saves commands that managed Redis would bill. A
+	// process is idle if it has not acquired a permit, spent tokens or backed off for idleAfter. No activity starts on
+	// outdated state, because each grant is followed by a Sync.
 	idleSyncEvery = 400 * time.Millisecond
 	idleAfter     = 2 * time.Second
 	// staleAfter is for how long a View trusts a reply.
@@ -34,7 +34,7 @@ type View struct {
 	client   redis.UniversalClient
 	space    keys.Space
 	log      *slog.Logger
-	id       string // unique
+	id       string // a random id that identifies this View in Redis
 	reporter *Reporter
 
 	syncNow chan struct{} // has one element if a sync is due
@@ -68,8 +68,8 @@ func NewView(client redis.UniversalClient, space keys.Space, process string, log
 // Reporter returns the View's Reporter, which counts this process's use of limits for Admin.List.
 func (v *View) Reporter() *Reporter { return v.reporter }
 
-// State returns what applies to a limit whose values in the code are base. At the first use of a View or of a
-// queue, its Reason is Unavailable until Redis has responded.
+// State returns the current state of a limit. base has the values that the worker's code configures. At the first use
+// of a View or of a queue limit, the state's Reason is Unavailable until Redis has responded.
 func (v *View) State(id ID, base Values) State {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -130,7 +130,7 @@ func (v *View) charge(queue string, base Values, c charges) {
 	}
 }
 
-// Backoff lets nothing start under a limit for d, or MaxDelay if that is shorter. It never shortens a backoff.
+// Backoff keeps activities from starting under a limit for d, or MaxDelay if that is shorter. It never shortens a backoff.
 func (v *View) Backoff(id ID, d time.Duration) {
 	if d <= 0 {
 		return
@@ -146,7 +146,8 @@ func (v *View) Backoff(id ID, d time.Duration) {
 	}
 }
 
-// NoteGrant reports that a request for a permit, made with this state, was granted. highestTaken is the result of
+// NoteGrant records the highest permit that a successful request has found in use, so that later requests need not
+// check the permits above it. requested is the state with which the request was made, and highestTaken is the result of
 // locking.Lease.HighestTaken.
 func (v *View) NoteGrant(requested State, highestTaken int) {
 	if c := requested.census; c != nil {
@@ -157,7 +158,7 @@ func (v *View) NoteGrant(requested State, highestTaken int) {
 }
 
 // Flush waits until this process's spent tokens and backoffs for a limit are in Redis. Call it before releasing a
-// permit, so that the next holder's Sync sees them. It gives up as Sync does.
+// permit, so that the next holder's Sync sees them. Like Sync, it gives up if Redis is unavailable or denies the sync.
 func (v *View) Flush(ctx context.Context, id ID) {
 	v.mu.Lock()
 	e := v.entries[id]
@@ -169,7 +170,7 @@ func (v *View) Flush(ctx context.Context, id ID) {
 }
 
 // Sync waits until the View knows all that Redis had at the time of the call. Call it after acquiring a permit, whose
-// last holder may have met a 429 or used up the budget. It gives up if Redis does not serve the View.
+// last holder may have met a 429 or used up the budget. It gives up if Redis is unavailable or denies the sync.
 func (v *View) Sync(ctx context.Context) {
 	v.mu.Lock()
 	if v.denied || !v.isFresh(time.Now()) {
@@ -199,8 +200,8 @@ func (v *View) refresh() {
 	}
 }
 
-// Close sends what is still unsent, and removes the report of this process. It returns the error of ctx if that
-// ends first; the rest then ends in the background within seconds. Close may be called again.
+// Close sends the remaining spent tokens and backoffs, and removes the report of this process. If ctx is done first,
+// Close returns its error, and the work finishes in the background within seconds. Close may be called again.
 func (v *View) Close(ctx context.Context) error {
 	v.mu.Lock()
 	v.closed = true
@@ -271,7 +272,7 @@ func (v *View) run(ctx context.Context) {
 	s := &syncer{View: v}
 	for {
 		select {
-		case <-v.syncNow: // a name is used
+		case <-v.syncNow: // a limit or lock has come into use
 		case <-ctx.Done():
 			s.flush()
 			return
@@ -284,7 +285,7 @@ func (v *View) run(ctx context.Context) {
 		v.reviewWhileInUse(ctx)
 		idle()
 		loops.Wait()
-		v.refreshIfInUse() // the ending loop may have taken the signal of a new name
+		v.refreshIfInUse() // syncUntil may have consumed the syncNow signal for a new name just before it stopped
 	}
 }
 

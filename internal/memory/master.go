@@ -10,16 +10,17 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
-// readTimeout limits one reading.
+// readTimeout limits one request for a master's memory usage.
 const readTimeout = time.Second
 
-// The shares of the limit that a process may write between two readings. Other processes write meanwhile, too.
+// A process reads the memory usage again once it has written this fraction of the memory limit. The fractions are
+// small, because other processes write meanwhile, too.
 const (
 	unseenShare          = 0.01
 	unseenShareNearLimit = 0.0025
 )
 
-// Master is the memory of one master. It is safe for concurrent use.
+// Master tracks the memory usage of one Redis master. It is safe for concurrent use.
 type Master struct {
 	// Address is the master's host:port in a Cluster, and "" without a Cluster.
 	Address string
@@ -27,7 +28,7 @@ type Master struct {
 	Client redis.UniversalClient
 
 	monitor  *Monitor
-	ctx      context.Context // canceled when it is no master any more, or the monitor has stopped
+	ctx      context.Context // canceled when the server stops being a master, or the monitor stops
 	stop     context.CancelFunc
 	readings chan struct{}
 
@@ -120,8 +121,8 @@ func (m *Master) Written() int64 {
 	return m.written
 }
 
-// Filled returns when the process last saw the memory rise to HoldFrom, or the zero time, and the bytes that it has
-// written since the last reading below HoldFrom.
+// Filled returns when this process last saw the memory usage rise to HoldFrom, or the zero time if it never has. It
+// also returns how many bytes the process has written since the last reading below HoldFrom.
 func (m *Master) Filled() (at time.Time, writtenSince int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

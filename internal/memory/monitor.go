@@ -41,8 +41,8 @@ type Monitor struct {
 	masters map[string]*Master // by Master.Address
 }
 
-// NewMonitor returns a monitor that does no I/O before its first use. It runs tend on a goroutine for each master, until
-// the context that it passes is done.
+// NewMonitor returns a monitor that does no I/O before its first use. The monitor calls tend on a separate goroutine
+// for each master. tend must return when its context is done.
 func NewMonitor(client redis.UniversalClient, tel *telemetry.Telemetry, tend func(context.Context, *Master)) *Monitor {
 	m := &Monitor{client: client, tel: tel, tend: tend, outdated: make(chan struct{}, 1), masters: make(map[string]*Master)}
 	m.ctx, m.stop = context.WithCancel(context.Background())
@@ -179,7 +179,7 @@ func (m *Monitor) startMaster(address string, client redis.UniversalClient) *Mas
 	return master
 }
 
-// report passes a reading on to operators.
+// report updates the metric of used memory after a reading, and warns once if the memory limit is unknown.
 func (m *Monitor) report(usage Usage) {
 	if m.ctx.Err() != nil {
 		return

@@ -14,7 +14,8 @@ import (
 	"strings"
 )
 
-// The shares of a master's limit from which the plugin acts. docs/memory.md describes them to users.
+// The thresholds at which the plugin starts to save memory, as fractions of a master's memory limit. docs/memory.md
+// describes them to users.
 const (
 	PackFrom    = 0.70 // the events of ended workflows are compressed, and the statuses of earlier runs are dropped
 	HistoryFrom = 0.80 // new payloads go into history
@@ -51,14 +52,15 @@ func ParseUsage(info string, fallbackLimit int64) Usage {
 		fields[name] = value
 	}
 	number := func(name string) int64 {
-		n, _ := strconv.ParseInt(fields[name], 10, 64) // absent: 0
+		n, _ := strconv.ParseInt(fields[name], 10, 64) // a missing field counts as 0
 		return n
 	}
 	if fields["used_memory"] == "" {
 		return Usage{}
 	}
 	return Usage{
-		Used:   number("used_memory") - number("mem_not_counted_for_evict"), // buffers of replicas and the append-only file
+		// Redis does not count the buffers for replicas and for the append-only file against its limit.
+		Used:   number("used_memory") - number("mem_not_counted_for_evict"),
 		Peak:   number("used_memory_peak"),
 		Limit:  cmp.Or(number("maxmemory"), fallbackLimit),
 		Evicts: cmp.Or(fields["maxmemory_policy"], "noeviction") != "noeviction",

@@ -33,7 +33,7 @@ func (b *board) workflow(id string) *notifier.Workflow {
 	return w
 }
 
-// forgetOne removes the first workflow that has ended, or else the first.
+// forgetOne removes the oldest workflow that has ended or, if none has ended, the oldest workflow.
 func (b *board) forgetOne() {
 	at := max(slices.IndexFunc(b.workflows, (*notifier.Workflow).Ended), 0)
 	delete(b.byID, b.workflows[at].ID)

@@ -48,7 +48,7 @@ func tryCell(r taskRow, _ time.Time) string {
 	return strconv.Itoa(int(r.task.Try))
 }
 
-// waitedCell shows, for a group of waiting tasks, the longest wait.
+// waitedCell returns how long a task has waited. For a group of waiting tasks, it returns the longest wait.
 func waitedCell(r taskRow, now time.Time) string {
 	tasks := []*notifier.Task{r.task}
 	switch {

@@ -23,7 +23,7 @@ const (
 
 // Options say what a Screen shows.
 type Options struct {
-	// Many is for events of several workflows: it shows to which one a task belongs.
+	// Many makes the screen show which workflow each task belongs to. Set it if the events come from several workflows.
 	Many bool
 	// All makes the table list workflows instead of tasks. SetWorkflows supplies the workflows.
 	All bool
@@ -46,7 +46,7 @@ type Screen struct {
 	board          board
 	causes         view.Causes         // caches the causes of the errors on the board
 	all            []*notifier.Summary // see SetWorkflows
-	absent         string              // the note of workflows without an event
+	absent         string              // the note shown for a workflow that has no event yet
 	outage         notifier.Outage
 	temporalNotice string // "" while Temporal responds
 
@@ -54,8 +54,8 @@ type Screen struct {
 	drawn      []string     // the lines of the table as it is on the terminal
 	drawnWidth int          // the terminal's width when the table was drawn
 	shown      []*view.Fold // the workflows that have a row in the drawn table
-	printed    time.Time    // the time in the last line
-	// obstacles has, by workflow id, the result of obstacleOf that the last line about it reported.
+	printed    time.Time    // the timestamp of the last printed line
+	// obstacles has the last result of obstacleOf for each workflow id, so that only changes are printed.
 	obstacles map[string]string
 }
 
@@ -120,7 +120,7 @@ func (s *Screen) Absent(workflowID, hint string) error {
 	return s.write(s.workflowLine(w))
 }
 
-// NoWorker shows that no worker polls a task queue for which a workflow waits; with "", that there is no such queue.
+// NoWorker shows that a workflow waits for a task queue that no worker polls. An empty queue name removes that note.
 func (s *Screen) NoWorker(workflowID, queue string) error {
 	w := s.board.byID[workflowID]
 	if w == nil || w.Status == "" || w.Ended() || w.QueueWithoutWorker == queue {
@@ -152,8 +152,8 @@ func (s *Screen) noteObstacles() (lines string) {
 	return lines
 }
 
-// obstacleOf identifies the limit or the missing worker for which a workflow waits, or is "". It does not change while a
-// backlog moves.
+// obstacleOf returns a key for the limit that a workflow waits for, or for its task queue that has no worker. It
+// returns "" if there is neither. The key has no counts or times, so it stays the same while a backlog drains.
 func (s *Screen) obstacleOf(w *notifier.Workflow, now time.Time) string {
 	limit := s.conditions().Blocker(w.Summary()).Limit
 	switch {
@@ -174,8 +174,8 @@ func (s *Screen) Refresh(outage notifier.Outage, temporalErr error) error {
 	return s.write(lines)
 }
 
-// Finish prints whole errors below the last table. Without a table it prints nothing, because the lines have shown the
-// whole errors.
+// Finish prints the full error texts below the last table. Without a table it prints nothing, because the lines already
+// had the full texts.
 func (s *Screen) Finish() error {
 	if !s.IsTable() {
 		return nil
@@ -237,8 +237,9 @@ func (s *Screen) showsRow(r taskRow, summary func() *notifier.Summary) bool {
 	return s.shows(s.stateOf(r).Status) || s.shows(s.derivedStatus(r, summary))
 }
 
-// derivedStatus returns the status that only screens have for a row, such as view.Terminated, or "". The failed tasks
-// of a failing workflow count as view.Failing, because they tell why.
+// derivedStatus returns a row's status if it is one that screens compute and no event carries, such as view.Terminated.
+// Otherwise it returns "". The failed tasks of a failing workflow count as view.Failing, because they explain why the
+// workflow fails.
 func (s *Screen) derivedStatus(r taskRow, summary func() *notifier.Summary) notifier.Status {
 	state := s.stateOf(r)
 	if view.TaskStatus(state) == view.Unknown {
@@ -262,7 +263,7 @@ func (s *Screen) Passes(ev notifier.Event) bool {
 }
 
 // lineFor returns the line that reports an event, or "" if the event is no news. r is the row to which the event was
-// applied, and changed is the result of that.
+// applied, and changed reports whether the event has changed the row.
 func (s *Screen) lineFor(ev *notifier.Event, r taskRow, changed bool) string {
 	switch {
 	case ev.Kind == notifier.KindGap && view.TaskStatus(r.workflow.State) == view.Unknown:
@@ -299,7 +300,7 @@ func (s *Screen) rowLine(r taskRow, note string, at time.Time) string {
 	return s.line(string(status), name, note, at)
 }
 
-// noticeLine returns a line that is about no workflow.
+// noticeLine returns a line for a general notice, such as an outage.
 func (s *Screen) noticeLine(text string) string { return s.line("--", text, "", time.Now()) }
 
 // line formats a line. Events of several processes arrive out of order, and their clocks differ, so line corrects a
@@ -316,8 +317,8 @@ func (s *Screen) line(status, name, note string, at time.Time) string {
 	return printable(text) + "\n"
 }
 
-// A table shows notices below its rows for as long as they hold. Lines report when an outage begins and when it is over,
-// but not when its cause changes.
+// A table shows an outage below its rows for as long as the outage lasts. Without a table, the screen prints a line
+// when an outage starts and when it ends, but not when its cause changes.
 
 // maxError is how many bytes of Temporal's error are shown.
 const maxError = 200
@@ -375,7 +376,7 @@ func (s *Screen) blockedTasks() (n int) {
 	for _, w := range s.all {
 		n += w.TasksBlocked
 	}
-	if s.options.All { // the list of workflows already includes some of the board's workflows
+	if s.options.All { // adding the board's workflows would count some of them twice
 		return n
 	}
 	for _, w := range s.board.workflows {

@@ -34,7 +34,7 @@ func (s *Screen) taskTable(limit int, now time.Time) table {
 		}
 		switch {
 		case r.isWorkflow() || !s.options.Many:
-		case r.workflow == above: // the name need not repeat the workflow's
+		case r.workflow == above: // the workflow's row is above, so indent the task instead of repeating the id
 			next.indent = "  "
 		default:
 			next.name = s.nameOf(r)
@@ -234,8 +234,8 @@ func (s *Screen) noteWithPastOf(r taskRow, now time.Time) string {
 	return note + "; " + failure
 }
 
-// errorsOf returns the whole errors of a workflow's tasks, and its own unless a task has the same. Tasks with the same
-// error share a line.
+// errorsOf returns the full error texts of a workflow's tasks. It adds the workflow's own error unless a task has the
+// same text. Tasks with the same error share a line.
 func (s *Screen) errorsOf(w *notifier.Workflow) (errs []string) {
 	var texts []string
 	names := make(map[string][]string) // the names of the tasks, by error text
@@ -268,8 +268,8 @@ func andOthers(name string, others int) string {
 	return fmt.Sprintf("%s and %d more", name, others)
 }
 
-// workflowTable returns one row for each workflow, trouble first, in at most limit rows besides the titles. Workflows with
-// the same error share a row.
+// workflowTable returns a table with one row for each workflow, starting with the workflows that have problems. It has
+// at most limit rows besides the titles. Workflows with the same error share a row.
 func (s *Screen) workflowTable(limit int, now time.Time) table {
 	filteredOut := func(w *notifier.Summary) bool { return !s.shows(w.Status, w.Shown(), view.WorkflowStatus(w)) }
 	all := slices.DeleteFunc(slices.Clone(s.all), filteredOut)
@@ -294,15 +294,15 @@ func (s *Screen) workflowTable(limit int, now time.Time) table {
 	return t
 }
 
-// workflowsThatFit returns at most limit of the sorted workflows. The kinds of workflows take turns: neither a day's
-// failures nor a long queue must push out all the rest.
+// workflowsThatFit returns at most limit of the sorted workflows. It picks them round-robin by group and status, so
+// that many failed or many waiting workflows do not push out all the others.
 func workflowsThatFit(sorted []*view.Fold, limit int, now time.Time) []*view.Fold {
 	type kind struct {
 		group  notifier.Group
 		status notifier.Status
 	}
 	type candidate struct{ turn, index int }
-	const healthyEvery = 3 // turns
+	const healthyEvery = 3 // healthy running workflows get a row only in every third round
 	seen := make(map[kind]int)
 	candidates := make([]candidate, len(sorted))
 	for i, w := range sorted {
@@ -327,7 +327,7 @@ func workflowsThatFit(sorted []*view.Fold, limit int, now time.Time) []*view.Fol
 	return fitting
 }
 
-// counted has the statuses in the order of the headline, with their words.
+// counted lists the statuses that the headline counts, in order, each with its label.
 var counted = []struct {
 	status notifier.Status
 	words  string

@@ -17,7 +17,7 @@ import (
 const (
 	wrapOff    = "\x1b[?7l"
 	wrapOn     = "\x1b[?7h"
-	cursorUp   = "\r\x1b[%dA" // by a number of lines
+	cursorUp   = "\r\x1b[%dA" // moves the cursor up by %d lines
 	eraseRight = "\x1b[K"
 	eraseBelow = "\x1b[J"
 )
@@ -100,7 +100,8 @@ func (s *Screen) redrawn() string {
 	}
 	for i, line := range lines {
 		if resized || i >= len(s.drawn) || line != s.drawn[i] {
-			// A line is erased before it is written, not after: the cursor stays on the last character of a full line.
+			// Erase the line before writing it. After a line of full width, the cursor stays on the last character, so
+			// erasing afterwards would remove that character.
 			drawing.WriteString(eraseRight + line)
 		}
 		drawing.WriteString("\n")
@@ -123,7 +124,7 @@ func (s *Screen) fitted(width, height int, now time.Time) []string {
 		below = append(below, wrap(printable(notice), width, maxNoticeLines)...)
 	}
 
-	const titlesAndFooter = 2 // lines
+	const titlesAndFooter = 2 // the two lines that the titles and the footer take
 	limit := max(height-len(above)-len(below)-titlesAndFooter, 1)
 	var t table
 	if s.options.All {
@@ -133,7 +134,7 @@ func (s *Screen) fitted(width, height int, now time.Time) []string {
 	}
 
 	l := layoutOf(t.rows, width)
-	lines := s.format(t.rows, l, 1+limit) // with the titles
+	lines := s.format(t.rows, l, 1+limit) // one more line for the titles
 	switch {
 	case t.hidden > 0:
 		lines = append(lines, fmt.Sprintf("%d more do not fit", t.hidden))
@@ -161,7 +162,7 @@ func layoutOf(rows []row, width int) layout {
 		}
 	}
 
-	const gaps = 4 // after the name, and before the note
+	const gaps = 4 // two spaces after the name, and two before the note
 	room := width - gaps - l.statusWidth - noteWidth
 	for _, cellWidth := range l.cellWidths {
 		room -= 1 + cellWidth
@@ -176,7 +177,8 @@ func (r row) shortName(width int) string {
 	return r.indent + runewidth.TruncatePrefix(printable(r.name), width-len(r.indent), "..")
 }
 
-// format returns the lines of the rows. As far as these stay within height, notes take further lines, the first rows first.
+// format returns the lines of the rows. If height leaves spare lines, long notes wrap onto them, and earlier rows get
+// the spare lines first.
 func (s *Screen) format(rows []row, l layout, height int) (lines []string) {
 	for i, r := range rows {
 		spare := height - len(lines) - len(rows[i:])
@@ -247,7 +249,7 @@ func wrapHeadline(text string, width int) []string {
 func wrap(text string, width, limit int) (lines []string) {
 	for runewidth.StringWidth(text) > width && len(lines) < limit-1 {
 		line := runewidth.Truncate(text, width, "")
-		space := strings.LastIndexByte(text[:len(line)+1], ' ') // it may directly follow the line
+		space := strings.LastIndexByte(text[:len(line)+1], ' ') // +1 finds a space right after the last character that fits
 		if space > 0 {
 			line = text[:space]
 		}

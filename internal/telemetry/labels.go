@@ -18,7 +18,7 @@ const (
 	SourceLoaded   = "loaded"
 	SourceUnsaved  = "unsaved"  // loaded and returned, but not saved in Redis
 	SourceMissing  = "missing"  // the source does not have it
-	SourceMismatch = "mismatch" // it has other content than the reference requires
+	SourceMismatch = "mismatch" // the source's content does not match the reference
 	SourceFailed   = "failed"
 )
 
@@ -49,8 +49,8 @@ const (
 
 // Label values of Metrics.ActivityPause.
 const (
-	PauseHold  = "hold"  // in the worker
-	PauseRetry = "retry" // until the next attempt
+	PauseHold  = "hold"  // the attempt waits in the worker
+	PauseRetry = "retry" // the activity waits in Temporal for its next attempt
 )
 
 // Label values of Metrics.PoolConnections.
@@ -72,14 +72,14 @@ const (
 const (
 	LostExpired   = "expired"   // no renewal succeeded in time
 	LostGone      = "gone"      // the lock is not in Redis any more
-	LostDeadline  = "deadline"  // the deadline that the holder had set
+	LostDeadline  = "deadline"  // the deadline that the holder had set has passed
 	LostSuspended = "suspended" // the machine was suspended until after the lease's end
 	LostClosed    = "closed"    // the manager was closed while the lock was held
 )
 
 // Label values of Metrics.LogsReclaimed.
 const (
-	LogPacked    = "packed" // nothing is lost
+	LogPacked    = "packed" // the log was compressed, and no event is lost
 	LogPruned    = "pruned" // the statuses of earlier runs are lost
 	LogShortened = "shortened"
 	LogDeleted   = "deleted"

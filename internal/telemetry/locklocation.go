@@ -22,7 +22,8 @@ func ExportLockLocation(reg prometheus.Registerer, location LockLocation) (remov
 	if r.err != nil {
 		return func() {}, r.err
 	}
-	location.Addresses = strings.ToValidUTF8(location.Addresses, "\uFFFD") // Prometheus would panic, and a path may have any bytes
+	// A socket path may contain any bytes, and Prometheus panics on a label that is not valid UTF-8.
+	location.Addresses = strings.ToValidUTF8(location.Addresses, "\uFFFD")
 	info.add(location, 1)
 	return func() { info.add(location, -1) }, nil
 }

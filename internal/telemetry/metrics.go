@@ -6,10 +6,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics are all collectors of the module. Counters start at 0 for each value of their labels, so
-// that alerts notice the first increase. This package creates those series, or the package that
-// knows the values. redis_cache_hits and redis_cache_misses lack the usual suffix _total; dashboards
-// depend on these names.
+// Metrics are all collectors of the module. Counters start at 0 for each value of their labels, so that alerts notice
+// the first increase. If this package does not know the label values, the package that does creates those series.
+// redis_cache_hits and redis_cache_misses lack the usual suffix _total; dashboards depend on these names.
 type Metrics struct {
 	CacheHits, CacheMisses, CacheBypass *prometheus.CounterVec
 	StateCache                          *prometheus.CounterVec
@@ -144,7 +143,8 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	return m, r.err
 }
 
-// registerQueueLimits registers the metrics of queue limits. The program's options bound their label task_queue.
+// registerQueueLimits registers the metrics of queue limits. The label task_queue has few values: only the queues that
+// the program's options name.
 func (m *Metrics) registerQueueLimits(r *registrar) {
 	m.QueuePermits = r.gaugeVec("redis_queue_limit_permits_in_use",
 		"Activities of this process that run under the limit of the task queue.", "task_queue")
@@ -162,7 +162,7 @@ func (m *Metrics) registerQueueLimits(r *registrar) {
 		"Time during which the limit let nothing start, by reason: budget, backoff or operator.", "task_queue", "reason")
 }
 
-// registerProviders registers the metrics of the Transport. Package accounts bounds their label host.
+// registerProviders registers the metrics of the Transport. Package accounts limits the number of values of the label host.
 func (m *Metrics) registerProviders(r *registrar) {
 	m.ProviderRequests = r.counterVec("redis_provider_requests_total",
 		"Requests that the Transport has sent, including those that it has sent again.", "host")

@@ -13,11 +13,11 @@ type RecentMax struct {
 	prometheus.GaugeFunc
 
 	mu                sync.Mutex
-	current, previous time.Duration // the maxima of two periods
-	since             time.Time     // the start of the current one
+	current, previous time.Duration // the maxima of the current and the previous period
+	since             time.Time     // the start of the current period
 }
 
-// recentPeriod is how long an observation counts at least. It counts for twice as long at most.
+// recentPeriod is the length of a RecentMax's periods. An observation stays in the gauge for one to two periods.
 const recentPeriod = 15 * time.Second
 
 func newRecentMax(name, help string) *RecentMax {
@@ -41,7 +41,7 @@ func (m *RecentMax) seconds() float64 {
 	return max(m.current, m.previous).Seconds()
 }
 
-// advance starts the period that has the present moment. The caller holds mu.
+// advance starts a new period if the current period is over. The caller holds mu.
 func (m *RecentMax) advance() {
 	switch elapsed := time.Since(m.since); {
 	case elapsed >= 2*recentPeriod:

@@ -14,7 +14,7 @@ const (
 	AttrLockContended = attribute.Key("lock.contended") // whether another owner held the lock
 )
 
-// Waits of an attempt. Their attributes never have the name of a lock or limit.
+// Spans for the waits of an activity's attempt. Their attributes never have the name of a lock or limit.
 const (
 	SpanLockWait    = "lock.wait"
 	SpanLimitWait   = "limit.wait"
@@ -40,6 +40,6 @@ const SpanProviderWait = "provider.wait"
 
 // Attributes of SpanProviderWait.
 const (
-	AttrProviderAccount = attribute.Key("provider.account") // its name, which has no secret
+	AttrProviderAccount = attribute.Key("provider.account") // the account's name, which contains no secret
 	AttrProviderCause   = attribute.Key("provider.cause")   // set only if the wait lasts over a second
 )

@@ -26,7 +26,7 @@ type Config struct {
 // use.
 type Telemetry struct {
 	Log     *slog.Logger
-	Tracer  trace.Tracer // starts no trace, except after OfCall
+	Tracer  trace.Tracer // starts a new trace only for a context that OfCall has marked
 	Metrics *Metrics
 }
 

@@ -43,8 +43,8 @@ func OfPlugin(ctx context.Context) context.Context {
 
 type continuedWaitKey struct{}
 
-// OfContinuedWait marks a wait for a lock that continues in Temporal if it ends without the lock. Such an end is neither
-// an error nor a timeout.
+// OfContinuedWait marks the context of a wait for a lock whose activity is requeued if it does not get the lock. The
+// activity then keeps waiting in Temporal, so the end of this wait is recorded neither as an error nor as a timeout.
 func OfContinuedWait(ctx context.Context) context.Context {
 	return context.WithValue(ctx, continuedWaitKey{}, true)
 }
@@ -58,7 +58,8 @@ func Untraced(ctx context.Context) context.Context {
 	return trace.ContextWithSpan(OfPlugin(ctx), noop.Span{})
 }
 
-// StartCall starts the span of an exported method. Only this span may start a trace, as after OfCall.
+// StartCall starts the span of an exported method. If ctx has no span, the new span may start a trace. Unlike OfCall,
+// StartCall does not mark the returned context, so no later span starts another trace.
 func (t *Telemetry) StartCall(ctx context.Context, name string) (context.Context, trace.Span) {
 	_, span := t.Tracer.Start(OfCall(ctx), name)
 	return trace.ContextWithSpan(ctx, span), span

@@ -12,11 +12,11 @@ const (
 )
 
 // Eventually polls condition until it returns true, and fails the test after a minute. what describes the expected
-// state, as in "the lock is free". The results of details follow it in the failure. Use Eventually only where there is no
-// event to wait for.
+// state, as in "the lock is free". On a failure, the result of each function in details is logged too. Use Eventually
+// only where there is no event to wait for.
 func Eventually(tb testing.TB, what string, condition func() bool, details ...func() string) {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout) // not tb.Context: cleanups call it too
+	ctx, cancel := context.WithTimeout(context.Background(), pollTimeout) // tb.Context is already canceled if a cleanup calls Eventually
 	defer cancel()
 	EventuallyContext(ctx, tb, what, condition, details...)
 }

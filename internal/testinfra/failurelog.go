@@ -10,10 +10,10 @@ import (
 // failureLogs has the *failureLog of each running test, by its testing.TB.
 var failureLogs sync.Map
 
-// FailureLog returns a writer for what helps to explain a failure, such as logs and histories. If the test fails, the
-// text goes into a file, whose path is the test's last output. So the cause of the failure comes first. All calls for one
-// test return the same writer, which is safe for concurrent use. A cleanup that writes to it must be registered after the
-// first call.
+// FailureLog returns a writer for output that helps to explain a failure, such as logs and histories. If the test
+// fails, the text goes into a file, whose path is the test's last output. That keeps long logs from burying the failure
+// message. All calls for one test return the same writer, which is safe for concurrent use. A cleanup that writes to it
+// must be registered after the first call.
 func FailureLog(tb testing.TB) io.Writer {
 	value, existed := failureLogs.LoadOrStore(tb, new(failureLog))
 	log, _ := value.(*failureLog)

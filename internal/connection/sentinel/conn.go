@@ -47,7 +47,7 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 // SetWriteDeadline implements net.Conn.
 func (c *conn) SetWriteDeadline(t time.Time) error { return c.explain(c.Conn.SetWriteDeadline(t)) }
 
-// explain replaces an error that abort caused by the reason for it.
+// explain returns err or, if the connection was aborted and err is not nil, the reason for the abort.
 func (c *conn) explain(err error) error {
 	if why := c.aborted.Load(); why != nil && err != nil {
 		return *why
@@ -67,7 +67,7 @@ func (c *conn) Close() error {
 	c.master.forget(c)
 	err := c.Conn.Close()
 	if c.aborted.Load() != nil {
-		return nil // it was closed before
+		return nil // abort has already closed the connection
 	}
 	return err
 }
@@ -75,8 +75,8 @@ func (c *conn) Close() error {
 // NetConn returns the connection that the dialer created.
 func (c *conn) NetConn() net.Conn { return c.Conn }
 
-// SyscallConn lets the pool of go-redis check an idle connection. The pool removes it after an error, so
-// that no command fails on a connection that was aborted earlier.
+// SyscallConn lets the pool of go-redis check an idle connection. The pool removes the connection if SyscallConn fails,
+// so that no command fails on a connection that was aborted earlier.
 func (c *conn) SyscallConn() (syscall.RawConn, error) {
 	if why := c.aborted.Load(); why != nil {
 		return nil, *why

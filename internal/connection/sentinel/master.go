@@ -15,13 +15,14 @@ import (
 )
 
 const (
-	// trustFor is how long a reply from the sentinels is valid, and so how long a new master stays unused.
+	// trustFor is how long a reply from the sentinels is valid. A new master stays unused for the same time, so that
+	// all other clients have stopped trusting the old master.
 	trustFor = 300 * time.Millisecond
-	// pollEvery is the time between two queries to a sentinel. It is short enough that replies do not wait for the
-	// next one.
+	// pollEvery is the time between two queries to a sentinel. It is short enough that the sentinels confirm the master
+	// again before trustFor is over, so the master's replies are not delayed.
 	pollEvery = trustFor / 3
-	// maxFailoverWait limits how long replies wait for a failover. One takes about a second, unless the chosen
-	// replica dies.
+	// maxFailoverWait limits how long the master's replies are held back during a failover. A failover takes about a
+	// second, unless the chosen replica dies.
 	maxFailoverWait = 3 * time.Second
 	// AskTimeout limits one query, including its dial.
 	AskTimeout = time.Second
@@ -32,15 +33,15 @@ var errReplaced = fmt.Errorf("redis: the sentinels have replaced this master: %w
 
 // Options are the settings of a Master.
 type Options struct {
-	Name               string   // under which the sentinels know the master
+	Name               string   // the name under which the sentinels know the master
 	Addrs              []string // the addresses of the sentinels
-	Username, Password string   // for the sentinels; may be empty
+	Username, Password string   // the credentials for the sentinels; may be empty
 	// Dial connects to sentinels and to the master.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	Log  *slog.Logger
 }
 
-// Master follows the master of one name. It is safe for concurrent use.
+// Master tracks which server the sentinels report as the master for Options.Name. It is safe for concurrent use.
 type Master struct {
 	options Options
 	start   sync.Once
@@ -55,7 +56,7 @@ type Master struct {
 	addr            string        // the master's address; empty until a majority has reported one
 	reportedAt      time.Time     // a majority reported addr at this time or later
 	usableFrom      time.Time     // when other clients no longer trust the previous master
-	failoverWaitEnd time.Time     // until when replies wait; zero unless a sentinel is replacing the master
+	failoverWaitEnd time.Time     // replies are held back until this time; zero unless a failover is in progress
 	conns           map[*conn]bool
 }
 
@@ -68,7 +69,7 @@ func New(o Options) *Master {
 
 // Close stops querying the sentinels.
 func (m *Master) Close() {
-	m.mu.Lock() // so that no goroutine starts after the wait has started
+	m.mu.Lock() // keeps add from starting a goroutine after polling.Wait has started
 	m.stop()
 	m.mu.Unlock()
 	m.polling.Wait()
@@ -172,12 +173,13 @@ type Opinion int
 // The opinions.
 const (
 	NoSentinel Opinion = iota // none responds
-	Withheld                  // they respond, but this user may not query details
+	Withheld                  // the sentinels respond, but deny SENTINEL MASTER to this user
 	Reachable                 // the master responds to them
-	Failing                   // it does not respond to them either, or they are replacing it
+	Failing                   // the sentinels cannot reach the master either, or are replacing it
 )
 
-// Opinion returns what the sentinels last reported about the master, and its address. It explains a failed check.
+// Opinion returns what the sentinels last reported about the master, and the master's address. Callers use it to
+// explain why a check of the master has failed.
 func (m *Master) Opinion() (opinion Opinion, addr string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -68,7 +68,7 @@ func (m *Master) newClient(addr string) *redis.Client {
 	})
 }
 
-// poll is the goroutine of one sentinel.
+// poll queries one sentinel repeatedly and records its replies, until ctx is done.
 func (m *Master) poll(ctx context.Context, s *sentinel) {
 	var discoveredAt time.Time
 	for {
@@ -105,7 +105,7 @@ func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 	if !s.deniesDetails {
 		_ = pipe.Process(ctx, details)
 	}
-	_, _ = rediserr.Settle(pipe.Exec(ctx)) // each command has its error
+	_, _ = rediserr.Settle(pipe.Exec(ctx)) // the errors are read from each command below
 
 	hostAndPort, err := address.Result()
 	if err != nil {
@@ -115,7 +115,7 @@ func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 		return view{}, errNoMaster
 	}
 	if rediserr.ReasonOf(details.Err()) == rediserr.ReasonDenied {
-		s.deniesDetails = true // the ACL rule of earlier releases lacks the command
+		s.deniesDetails = true // the ACL rule of earlier releases does not allow SENTINEL MASTER
 	}
 	return view{master: net.JoinHostPort(hostAndPort[0], hostAndPort[1]), details: details.Val()}, nil
 }
@@ -164,7 +164,7 @@ func (m *Master) record(s *sentinel, askedAt time.Time, answer view, err error) 
 	m.mu.Unlock()
 
 	switch {
-	case oldAddr == "": // no master was known, and the errors of commands explain why
+	case oldAddr == "": // no master was known before, so there is no change to log
 	case newAddr != oldAddr:
 		m.options.Log.Info("The sentinels have replaced the master of Redis", "op", "sentinel", "old", oldAddr, "new", newAddr)
 	case noneResponds && !noneRespondedBefore:
@@ -184,7 +184,7 @@ func (m *Master) countVotes() {
 	switch {
 	case !failingOver:
 		m.failoverWaitEnd = time.Time{}
-	case m.failoverWaitEnd.IsZero(): // it has just started
+	case m.failoverWaitEnd.IsZero(): // the failover has just started
 		m.failoverWaitEnd = time.Now().Add(maxFailoverWait)
 	}
 }
@@ -216,7 +216,7 @@ func (m *Master) whyUnknown() error {
 
 	var why error
 	for _, s := range m.sentinels {
-		hasResponded := rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster) // more informative than a failed connection
+		hasResponded := rediserr.IsReply(s.err) || errors.Is(s.err, errNoMaster) // a reply says more than a failed connection
 		if why == nil || hasResponded {
 			why = s.err
 		}

@@ -26,7 +26,7 @@ type sentinel struct {
 	client     *redis.Client
 	stop       context.CancelFunc
 
-	deniesDetails bool // it has denied SENTINEL MASTER; only its goroutine uses this
+	deniesDetails bool // the sentinel has denied SENTINEL MASTER; only its poll goroutine uses this field
 
 	// Master.mu guards these:
 	view              // its last reply
@@ -34,7 +34,7 @@ type sentinel struct {
 	err     error     // why the last query failed
 }
 
-// explain turns the error of a query into one for the operator.
+// explain adds the sentinel's address or a remedy to the error of a query, so that an operator can act on it.
 func (s *sentinel) explain(err error) error {
 	if errors.Is(err, redis.Nil) {
 		return errNoMaster
@@ -47,17 +47,17 @@ func (s *sentinel) explain(err error) error {
 	return err
 }
 
-// votes reports whether the sentinel counts toward the majority. Those in the URL count even before their first
-// reply, or the quickest would decide alone.
+// votes reports whether the sentinel counts toward the majority. The sentinels in the URL count even before their first
+// reply. Otherwise the first sentinel to reply would be a majority by itself.
 func (s *sentinel) votes() bool {
 	return s.master != "" || (s.configured && s.err == nil)
 }
 
-// majority returns the master that more than half of the voting sentinels report, and a time since which that many
-// have reported it.
+// majority returns the master that more than half of the voting sentinels report. reportedAt tells how fresh that
+// result is: a majority has reported the master in reply to queries sent at that time or later.
 func majority(sentinels []*sentinel) (addr string, reportedAt time.Time, found bool) {
 	voters := 0
-	votes := make(map[string][]time.Time) // by master: when each of its sentinels was queried
+	votes := make(map[string][]time.Time) // for each master, the query times of the sentinels that report it
 	for _, s := range sentinels {
 		if s.votes() {
 			voters++

@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 )
 
-// Habit is what the program's own interceptor does with each activity of a script.
+// Habit selects what a simulated user interceptor does with each activity of a script.
 type Habit string
 
 // The zero Habit does nothing.
@@ -23,10 +23,10 @@ const (
 	Defers     Habit = "defers"     // schedules the activity in a coroutine, after a timer
 )
 
-// Habits lists them all.
+// Habits lists every Habit, including the zero value.
 var Habits = []Habit{"", Locks, Waits, Hides, Wraps, Translates, Defers}
 
-// Interceptors are for the workers and replayers of scripts that have a Habit.
+// Interceptors apply a script's Habit. Give them to each worker or replayer that runs a script with a Habit.
 var Interceptors = []interceptor.WorkerInterceptor{new(habits)}
 
 type habits struct {

@@ -11,17 +11,18 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// Job is what an activity does, in the order of the fields, and how it is scheduled.
+// Job describes one test activity. The first group of fields says what the activity does, in that order, and the other
+// fields say how it is scheduled.
 type Job struct {
 	CancelsRun bool          `json:",omitempty"` // cancels the script's workflow
 	IsPending  bool          `json:",omitempty"` // returns activity.ErrResultPending
-	Blocks     bool          `json:",omitempty"` // until its context is done
-	Takes      time.Duration `json:",omitempty"` // whatever happens meanwhile
+	Blocks     bool          `json:",omitempty"` // blocks until the activity's context is done
+	Takes      time.Duration `json:",omitempty"` // sleeps this long, ignoring any cancellation
 	Fails      bool          `json:",omitempty"`
-	Succeeds   bool          `json:",omitempty"` // although it was canceled
+	Succeeds   bool          `json:",omitempty"` // succeeds even if the activity was canceled
 
 	IsSilent       bool `json:",omitempty"` // sends no heartbeats
-	Waits          bool `json:",omitempty"` // WaitForCancellation
+	Waits          bool `json:",omitempty"` // sets the option WaitForCancellation
 	IsDisconnected bool `json:",omitempty"`
 	IsAbandoned    bool `json:",omitempty"` // for a child workflow: its close policy is abandon
 }
@@ -47,9 +48,9 @@ func (c Call) start(ctx workflow.Context) workflow.Future {
 // HeartbeatEvery is the interval of a job's heartbeats. Set it as the worker's MaxHeartbeatThrottleInterval.
 const HeartbeatEvery = 100 * time.Millisecond
 
-// Worker has the activity.
+// Worker provides the activity Work, which runs jobs.
 type Worker struct {
-	// Enter is called before the code of a job, and its result afterwards. It may be nil.
+	// Enter is called before a job runs, and the function that it returns is called after the job. Enter may be nil.
 	Enter func(context.Context, Call) (leave func())
 }
 
@@ -84,7 +85,9 @@ func (w *Worker) Work(ctx context.Context, c Call) error {
 func (c Call) block(ctx context.Context) error {
 	impatient := time.After(cmp.Or(c.Patience, time.Hour))
 	stopping := activity.GetWorkerStopChannel(ctx)
-	if c.CancelsRun { // it ends soon, and a failure after the cancellation could be its result
+	if c.CancelsRun {
+		// Ignore a stop of the worker. The job is about to be canceled anyway, and Temporal could take a failure after
+		// the cancellation as the activity's result.
 		stopping = nil
 	}
 	for {

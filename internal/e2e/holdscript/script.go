@@ -18,9 +18,9 @@ import (
 
 // Script is the input of Run.
 type Script struct {
-	Lock  string // empty for the control
+	Lock  string // the name for RunLocked; if empty, the steps run without a lock, for comparison
 	Steps []Step
-	// Patience is how long a job blocks at most; 0: until it is canceled.
+	// Patience is the longest time that a job blocks. With 0, the job blocks until it is canceled, for up to an hour.
 	Patience time.Duration
 	Habit    Habit `json:",omitempty"`
 }
@@ -28,15 +28,15 @@ type Script struct {
 // Op is what a step does.
 type Op string
 
-// The first three have futures, and are the Steps of All, Race and Leave.
+// The operations. Activity, Child and Timer each start a future, so only they can be the Steps of All, Race and Leave.
 const (
 	Activity Op = "activity" // runs the Job
 	Child    Op = "child"    // runs the Job in a child workflow, with WaitForCancellation
-	Timer    Op = "timer"    // takes Job.Takes
+	Timer    Op = "timer"    // sleeps for Job.Takes
 
 	All        Op = "all"        // starts its steps, and gets their results in order, up to the first error
 	Race       Op = "race"       // starts its steps, and gets the first result
-	RaceCancel Op = "raceCancel" // also cancels the others
+	RaceCancel Op = "raceCancel" // is like Race, and then cancels the other steps
 	Leave      Op = "leave"      // starts its steps, and does not wait
 	Nested     Op = "nested"     // runs its steps inside RunLimited
 	Go         Op = "go"         // runs its steps in a coroutine, and does not wait
@@ -56,10 +56,10 @@ type Step struct {
 	Steps []Step `json:"steps,omitempty"`
 }
 
-// Names for clients.
+// The names of the workflow's signal and query.
 const (
 	SignalName = "go"
-	TraceQuery = "trace" // returns what the steps have seen
+	TraceQuery = "trace" // returns the outcome of each finished step, and the winner of each race
 )
 
 // Register registers the workflows and the activity.
@@ -69,7 +69,7 @@ func Register(r worker.Registry, w *Worker) {
 	r.RegisterActivity(w)
 }
 
-// Run is the workflow.
+// Run is the workflow that runs a script's steps, inside RunLocked if the script names a lock.
 func Run(ctx workflow.Context, s Script) error {
 	r := &runner{Script: s}
 	ctx = workflow.WithValue(ctx, scriptKey{}, s)
@@ -182,8 +182,9 @@ func (r *runner) race(ctx workflow.Context, steps []Step) (err error) {
 	return err
 }
 
-// wakeFromCallback returns after Job.Takes. For the SDK, a callback that blocks has made no progress. So the
-// workflow task in which this returns depends on the plugin's coroutines.
+// wakeFromCallback waits until a Selector's callback wakes it after Job.Takes. The callback then runs the steps, and
+// may block. The SDK does not count a callback that blocks as progress. So it depends on the plugin's coroutines in
+// which workflow task wakeFromCallback returns.
 func (r *runner) wakeFromCallback(ctx workflow.Context, s Step) error {
 	woken, wake := workflow.NewFuture(ctx)
 	workflow.Go(ctx, func(ctx workflow.Context) {
@@ -226,6 +227,6 @@ func (r *runner) start(ctx workflow.Context, s Step) workflow.Future {
 		options.ParentClosePolicy = enumspb.PARENT_CLOSE_POLICY_ABANDON
 	}
 	child := workflow.ExecuteChildWorkflow(workflow.WithChildOptions(ctx, options), RunJob, call)
-	_ = child.GetChildWorkflowExecution().Get(ctx, nil) // its future has that error too
+	_ = child.GetChildWorkflowExecution().Get(ctx, nil) // if the start fails, the child's future returns the same error
 	return child
 }

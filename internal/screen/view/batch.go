@@ -11,14 +11,16 @@ import (
 )
 
 const (
-	// maxTimeline is the most tasks that screens show in the order of their appearance. More are a batch.
+	// maxTimeline is the largest number of tasks that screens list one by one, in the order of their appearance. A
+	// workflow with more tasks is shown as a Batch.
 	maxTimeline = 20
-	// maxUnfolded is the most tasks of a group that have a row each. Running tasks differ in their progress, and get more.
+	// maxUnfolded is the size up to which a group shows one row for each task. Groups of running tasks have a higher
+	// maximum, because each task has its own progress to show.
 	maxUnfolded        = 3
 	maxUnfoldedRunning = 10
 )
 
-// phase is what a task of a batch does. The constants are in the order of the rows.
+// phase is the category by which a batch groups and counts its tasks. The rows appear in the order of the constants.
 type phase int
 
 const (
@@ -85,7 +87,7 @@ func BatchOf(w *notifier.Workflow, c Conditions) *Batch {
 	return b
 }
 
-// groupOf returns the group of a task, without tasks.
+// groupOf returns an empty Group with the key, status and note for a task in this state.
 func groupOf(state notifier.State, causes Causes) Group {
 	g := Group{Status: TaskStatus(state), Since: state.Since, phase: phaseOf(state)}
 	detail := ""
@@ -99,7 +101,8 @@ func groupOf(state notifier.State, causes Causes) Group {
 		if IsBehindLimit(state) {
 			g.Note = state.Note().Text
 		} else if state.Wait != nil && state.Wait.Account == "" {
-			g.Note = (&notifier.Wait{Lock: state.Wait.Lock, Places: state.Wait.Places}).Describe(time.Time{}) // without the holder
+			// Leave the holder out of the note, which is shared by all tasks of the group.
+			g.Note = (&notifier.Wait{Lock: state.Wait.Lock, Places: state.Wait.Places}).Describe(time.Time{})
 		}
 		detail = g.WaitsFor
 	case pending:

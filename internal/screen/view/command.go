@@ -29,8 +29,8 @@ func Command(subcommand string, arguments []string, flags ...string) string {
 
 var plainWord = regexp.MustCompile(`^[\w@+:,./-]+$`)
 
-// shellWord quotes a text for a POSIX shell. The form $'...' has only octal escapes, so that the text cannot end the
-// quotes even in a shell that does not know the form.
+// shellWord quotes a text for a POSIX shell. Inside $'...' it writes only octal escapes, so that the text cannot close
+// the quotes even in a shell that does not support $'...'.
 func shellWord(text string) string {
 	if plainWord.MatchString(text) {
 		return text

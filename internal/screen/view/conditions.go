@@ -11,17 +11,17 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// queuedAfter is how long a task is pending before its limit explains that.
+// queuedAfter is how long a task has to be pending before screens show it as waiting for the limit of its task queue.
 const queuedAfter = time.Second
 
-// Conditions are what screens know besides the events, and explain why a task waits: an outage of Redis, and the
-// limits. No worker has seen a task that is still in its task queue, so no event can name its limit. The zero value
-// knows nothing.
+// Conditions explain the waits of tasks with facts that are not in the events: an outage of Redis, and the state of the
+// limits. For example, no worker has seen a task that is still in its task queue, so no event can name its limit. The
+// zero value has no outage and no limits.
 type Conditions struct {
 	Outage notifier.Outage
 	// Limits returns the limits. It is called only for tasks that wait. It may be nil.
 	Limits func() Reading
-	// Causes is for a screen that groups the same tasks again and again. It may be nil.
+	// Causes caches the causes of errors, for a screen that groups the same tasks repeatedly. It may be nil.
 	Causes Causes
 }
 
@@ -63,7 +63,8 @@ func (c Conditions) Workflow(w *notifier.Summary) *notifier.Summary {
 	if status := WorkflowStatus(&shown); status == Failing || status == Unknown || status == notifier.StatusPaused {
 		return &shown
 	}
-	if AccountOf(w.TaskState) != "" && !blocker.Limit.IsStopped(time.Now()) { // the limit is full because the provider is slow
+	if AccountOf(w.TaskState) != "" && !blocker.Limit.IsStopped(time.Now()) {
+		// The limit is full only because the provider is slow, so keep showing the wait for the provider.
 		return &shown
 	}
 	shown.Task = blocker.first.Task
@@ -122,7 +123,8 @@ func (c Conditions) limitOf(use usage.Use) *Limit {
 		}
 		return queue.WithQueued(1, 0)
 	}
-	limit := cmp.Or(byID[limits.ID{Kind: limits.Named, Name: use.Name}], queue) // events do not name the kind
+	// An event does not say whether it means a limit of WithLimit or a queue limit, so try both.
+	limit := cmp.Or(byID[limits.ID{Kind: limits.Named, Name: use.Name}], queue)
 	if limit == nil || limit.Kind == limits.Named && limit.Reason == limits.Open {
 		return nil
 	}

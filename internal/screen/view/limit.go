@@ -16,7 +16,8 @@ import (
 // Limit is a limit as screens show it. Its Waiters and OldestWait include the Backlog.
 type Limit struct {
 	limits.Status
-	// Backlog is what waits in the limit's task queue. It is nil if Temporal was not queried, or did not respond.
+	// Backlog describes the activities that wait in the limit's task queue. It is nil if Temporal was not queried, or
+	// did not respond.
 	Backlog *limits.Backlog
 	// Unlimited has the identities of the task queue's pollers that do not have the limit.
 	Unlimited []string
@@ -39,7 +40,8 @@ func (l *Limit) addBacklog(backlog limits.Backlog) {
 // LacksBacklog reports whether more activities may wait in Temporal than Waiters counts.
 func (l *Limit) LacksBacklog() bool { return l.Kind == limits.Queue && l.Backlog == nil }
 
-// WithQueued returns the limit with the tasks that events show in its task queue, unless Temporal has counted them.
+// WithQueued returns a copy of a queue limit with more waiters: the tasks that, according to events, are in its task
+// queue. If Temporal has reported the backlog, those tasks are already counted, and WithQueued returns l.
 func (l *Limit) WithQueued(tasks int, oldest time.Duration) *Limit {
 	if !l.LacksBacklog() {
 		return l
@@ -50,7 +52,7 @@ func (l *Limit) WithQueued(tasks int, oldest time.Duration) *Limit {
 	return &known
 }
 
-// IsUnused reports whether nobody uses the limit or waits for it, as after a typo in the name of a pause.
+// IsUnused reports whether nobody uses the limit or waits for it, as when an operator has paused a misspelled name.
 func (l *Limit) IsUnused() bool {
 	return l.Account == nil && len(l.Workers)+len(l.Holders)+len(l.Unlimited)+l.Waiters == 0
 }
@@ -67,7 +69,8 @@ func (l *Limit) Buckets() []limits.Bucket {
 	return []limits.Bucket{{Name: "tokens", Left: int64(l.TokensLeft), Size: int64(perMinute * limits.Burst.Minutes()), PerMinute: perMinute}}
 }
 
-// Cause is why activities wait for a limit. Its values appear in JSON, and limits.js has their words.
+// Cause is why activities wait for a limit. Its values appear in JSON, and limits.js has the text that the web UI shows
+// for each.
 type Cause string
 
 // The causes. The zero value means that the limit holds nothing back.
@@ -84,15 +87,15 @@ const (
 const (
 	// idlePermitAge is the age below which the permit of a task queue may belong to an idle worker's poll.
 	idlePermitAge = 2 * time.Second
-	// longQueue is the wait from which a limit with free permits is reported all the same. Short activities leave
-	// permits free for moments, and the workers may lack slots.
+	// longQueue is how long activities have to wait before screens report a limit that has free permits. Such waits
+	// happen because short activities leave permits free for moments, or because the workers lack slots.
 	longQueue = 10 * time.Second
 	// longDebt is how long a token debt has to last before screens show its end. Shorter debts are routine for a budget
 	// that is fully used.
 	longDebt = 10 * time.Second
 )
 
-// Cause returns why activities wait for the limit, or would.
+// Cause returns why activities wait for the limit or, if none waits, why a new activity would have to.
 func (l *Limit) Cause() Cause {
 	isYoung := func(h limits.Holder) bool { return h.Age < idlePermitAge }
 	mayBeIdle := l.Kind == limits.Queue && l.Waiters == 0 && slices.ContainsFunc(l.Holders, isYoung)
@@ -117,7 +120,7 @@ func (l *Limit) Cause() Cause {
 	return ""
 }
 
-// IsStopped reports whether nothing starts for a while, as opposed to a backlog that moves.
+// IsStopped reports whether no activity will start under the limit for a while. It is false for a limit that is only busy.
 func (l *Limit) IsStopped(now time.Time) bool {
 	switch l.Cause() {
 	case NoWorkers, Paused, Backoff:
@@ -145,14 +148,14 @@ func (l *Limit) Drain(now time.Time) (d Drain) {
 	}
 	rate := l.StartsPerMinute
 	if l.Backlog != nil {
-		requeues := max(l.Backlog.StartsPerMinute-rate, 0) // Temporal counts each as a start, and as an arrival
+		requeues := max(l.Backlog.StartsPerMinute-rate, 0) // Temporal counts each requeue as a start and as an arrival
 		arrivals := max(l.Backlog.ArrivalsPerMinute-requeues, 0)
 		d.Grows = arrivals >= rate
 		if !d.Grows {
 			rate -= arrivals
 		}
 	}
-	const longest = 1000 * 24 * 60 // minutes; a Duration could overflow
+	const longest = 1000 * 24 * 60 // 1000 days in minutes; the cap keeps the Duration from overflowing
 	d.In = time.Duration(min(float64(l.Waiters)/rate, longest) * float64(time.Minute))
 	return d
 }
@@ -168,8 +171,8 @@ func (d Drain) String() string {
 	return "about " + Roughly(d.In)
 }
 
-// Why tells a waiting task the cause and its end, such as "5 of 5 in use, drains in about 3m". Its times are rough, so
-// that the text seldom changes.
+// Why describes why tasks wait for the limit and for how much longer, such as "5 of 5 in use, drains in about 3m". Its
+// times are rough, so that the text seldom changes.
 func (l *Limit) Why(now time.Time) string {
 	why := fmt.Sprintf("%d of %d in use", len(l.Holders), l.Effective.Concurrency)
 	switch l.Cause() {
@@ -189,7 +192,8 @@ func (l *Limit) Why(now time.Time) string {
 	return why
 }
 
-// Warnings returns sentences about workers that undermine the limit of a task queue. They contain names from workers.
+// Warnings returns a sentence each if the workers of a task queue disagree about its limit, and if some poll without
+// the limit. The sentences contain names that the workers have supplied.
 func (l *Limit) Warnings() (warnings []string) {
 	processes := make(map[limits.Values][]string)
 	for _, w := range l.Workers {
@@ -244,7 +248,7 @@ func Roughly(d time.Duration) string {
 	return fmt.Sprintf("%dd", d.Round(day)/day)
 }
 
-// Rounded returns a rate with the precision that it has: 0.4, 12 or 1300.
+// Rounded rounds a rate to two significant digits and at most one decimal, such as 0.4, 12 or 1300.
 func Rounded(rate float64) float64 {
 	twoDigits, _ := strconv.ParseFloat(strconv.FormatFloat(rate, 'g', 2, 64), 64)
 	return math.Round(twoDigits*10) / 10

@@ -13,29 +13,31 @@ import (
 const (
 	// readEvery is the shortest pause between two reads of the limits.
 	readEvery = 2 * time.Second
-	// pauseFactor lengthens that pause to a multiple of the time that a read took.
+	// pauseFactor makes slow reads less frequent: the pause after a read is at least this many times the read's duration.
 	pauseFactor = 10
 	// listTimeout bounds the query to Redis, and backlogTimeout those to Temporal.
 	listTimeout    = 10 * time.Second
 	backlogTimeout = 3 * time.Second
-	// firstReadWait is how long a screen waits for a reading, instead of showing tasks without their reasons.
+	// firstReadWait is how long a screen waits for the first reading of the limits. After that, it shows tasks without
+	// the limits that they wait for.
 	firstReadWait = time.Second
-	// expireAfter is how long a reading may be overdue, because nobody looked, and still be shown.
+	// expireAfter is how long the last reading is still shown after the next one was due. Reads start only on request,
+	// so a read becomes overdue while no screen asks for the limits.
 	expireAfter = 10 * time.Second
 	// parallelQueries is the number of task queues that Temporal is queried for at the same time.
 	parallelQueries = 8
 )
 
-// Reading has the limits at one time. It is immutable.
+// Reading is a snapshot of all limits. It is immutable.
 type Reading struct {
-	At     time.Time // zero: there is none yet
+	At     time.Time // when the limits were read; zero if they have not been read yet
 	Limits []Limit
 	Failed bool
 
 	byID map[limits.ID]*Limit
 }
 
-// NewReading returns a reading of the present time.
+// NewReading returns a Reading of the given limits, with At set to the current time.
 func NewReading(all []Limit) Reading {
 	r := Reading{At: time.Now(), Limits: all, byID: make(map[limits.ID]*Limit, len(all))}
 	for i := range all {
@@ -44,20 +46,21 @@ func NewReading(all []Limit) Reading {
 	return r
 }
 
-// LimitReader reads the limits for screens, and only while they look. It is safe for concurrent use.
+// LimitReader reads the limits for screens, and only when a screen asks for them. It is safe for concurrent use.
 type LimitReader struct {
-	List      func(context.Context) ([]limits.Status, error) // nil: there are no limits
-	Temporal  *TrackedSource                                 // may be nil
-	Namespace string                                         // Temporal's; "" if unknown
+	List      func(context.Context) ([]limits.Status, error) // lists the limits; if nil, there are none
+	Temporal  *TrackedSource                                 // supplies the backlogs; may be nil
+	Namespace string                                         // the Temporal namespace; "" if unknown
 
 	mu       sync.Mutex
 	last     Reading
 	due      time.Time
 	inFlight bool
-	waitOver context.Context // ends with the read in flight, or firstReadWait after its start
+	waitOver context.Context // done when the current read finishes, or firstReadWait after the read has started
 }
 
-// Latest returns the last reading, and starts the next one if it is due. It blocks only if there is none, and briefly.
+// Latest returns the last reading, and starts the next one if it is due. If there is no reading to return, it waits up
+// to firstReadWait for one.
 func (r *LimitReader) Latest() Reading {
 	if r.List == nil {
 		return Reading{At: time.Now()}
@@ -92,7 +95,7 @@ func (r *LimitReader) refresh() {
 	defer cancel()
 	started := time.Now()
 	listed, err := r.List(ctx)
-	reading := Reading{At: time.Now(), Failed: true} // the error may name keys and addresses
+	reading := Reading{At: time.Now(), Failed: true} // omit the error, which may reveal keys and addresses
 	pause := readEvery
 	if err == nil {
 		pause = max(pause, pauseFactor*time.Since(started))

@@ -11,7 +11,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// TemporalSource has the queries of screens to Temporal; see worker.StatusSource.
+// TemporalSource has the methods with which screens query Temporal; see worker.StatusSource.
 type TemporalSource interface {
 	notifier.StatusSource
 	notifier.WorkerSource
@@ -43,7 +43,8 @@ func (t *TrackedSource) Run(ctx context.Context, workflowID string) (notifier.Ev
 	return run, err
 }
 
-// DescribeBacklog describes a task queue. A program's own source may know only Backlog.
+// DescribeBacklog returns the backlog of a task queue. If the program has its own source, which has only the method
+// Backlog, the result has only Count and Age.
 func (t *TrackedSource) DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error) {
 	if source, ok := t.TemporalSource.(private.Owner[limits.Describer]); ok {
 		return private.Of(source)(ctx, namespace, taskQueue)

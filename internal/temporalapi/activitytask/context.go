@@ -44,7 +44,7 @@ func (Propagator) ExtractToWorkflow(ctx workflow.Context, _ workflow.HeaderReade
 
 // deadlineContext is like a context of context.WithDeadline, but its deadline moves.
 type deadlineContext struct {
-	context.Context // is canceled with the cause DeadlineExceeded
+	context.Context // canceled with the cause DeadlineExceeded when the deadline passes
 	cancelEmbedded  context.CancelCauseFunc
 	deadline        func() time.Time
 	// done is a channel of its own, because derived contexts would otherwise take the error Canceled directly
@@ -65,8 +65,8 @@ func newDeadlineContext(parent context.Context, deadline func() time.Time) *dead
 	return d
 }
 
-// standard returns an equivalent context of package context. A context that is derived from d only indirectly, through
-// WithValue, would need a goroutine to watch it.
+// standard wraps d in a context from context.WithCancel. Without the wrapper, package context would start a goroutine
+// for each cancelable context that is derived from d through WithValue.
 func (d *deadlineContext) standard() context.Context {
 	d.propagate()                   // its parent may be canceled already
 	ctx, _ := context.WithCancel(d) //nolint:govet,gosec // it ends with d, and only d refers to it
@@ -111,7 +111,7 @@ func (d *deadlineContext) Err() error {
 	if err == nil {
 		return nil
 	}
-	<-d.done // whoever gets an error finds Done closed
+	<-d.done // the Context contract requires Done to be closed before Err returns an error
 	if errors.Is(context.Cause(d.Context), context.DeadlineExceeded) {
 		return context.DeadlineExceeded
 	}

@@ -8,7 +8,7 @@
 //	maximum attempts    is higher by the attempts that were requeued
 //	maximum interval    is lower after a requeue, so that requeues do not lengthen the backoff (backoff.go)
 //
-// It asks only when the server's time is about to run out, so most waits need no request.
+// The Clock asks only when a timeout on the server is about to expire, so most waits need no request.
 //
 // # States
 //
@@ -27,7 +27,7 @@
 //	   v                                                                         |
 //	REPORTED    the Clock makes no more requests  <------------------------------+
 //
-// In the first three, the attempt expires when its time plus its waits are over. Its context is then done with
+// In the first three states, the attempt expires when its time plus its waits are over. Its context is then done with
 // DeadlineExceeded, so the SDK drops the result and the server's timeout counts, as without the plugin.
 //
 // # Requests
@@ -88,6 +88,6 @@
 //
 // # Not for
 //
-// Local and standalone activities get no more time: the server has no such request for the first, and disables it
-// for the second.
+// Local and standalone activities get no more time. The server has no request that updates the options of a local
+// activity, and disables that request for standalone activities.
 package activitytask

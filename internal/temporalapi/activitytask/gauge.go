@@ -18,7 +18,7 @@ func CorrectSlotsUsed(handler client.MetricsHandler) client.MetricsHandler {
 	return clientMetrics{handler}
 }
 
-// clientMetrics is a handler from which the SDK may still derive the handler of an activity worker.
+// clientMetrics wraps a client's metrics handler, in order to notice when the SDK derives an activity worker's handler from it.
 type clientMetrics struct{ client.MetricsHandler }
 
 func (m clientMetrics) WithTags(tags map[string]string) client.MetricsHandler {
@@ -54,7 +54,7 @@ func (m *workerMetrics) Gauge(name string) client.MetricsGauge {
 
 func (m *workerMetrics) Unwrap() client.MetricsHandler { return m.MetricsHandler }
 
-// Update receives the SDK's count.
+// Update receives the SDK's count of used slots, and sets the gauge to that count minus the waiting attempts.
 func (m *workerMetrics) Update(tasks float64) { m.set(&m.tasks, tasks) }
 
 func (m *workerMetrics) set(field *float64, value float64) {

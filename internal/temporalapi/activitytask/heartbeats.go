@@ -30,7 +30,8 @@ type heartbeats struct {
 	sending chan struct{}
 	details *commonpb.Payloads
 
-	lastAccepted atomic.Pointer[time.Time] // when the last heartbeat that the server accepted was sent, or the task arrived
+	// lastAccepted is when the last successful heartbeat was sent. Before the first one, it is when the task arrived.
+	lastAccepted atomic.Pointer[time.Time]
 }
 
 func newHeartbeats(s *server, token []byte, details *commonpb.Payloads) *heartbeats {
@@ -42,7 +43,8 @@ func newHeartbeats(s *server, token []byte, details *commonpb.Payloads) *heartbe
 // silence returns how long the server has had no heartbeat from this worker.
 func (h *heartbeats) silence() time.Duration { return time.Since(*h.lastAccepted.Load()) }
 
-// ownHeartbeatKey has the heartbeats in the context of a request that they make.
+// ownHeartbeatKey is the context key that marks the plugin's own heartbeat requests. Its value is the *heartbeats that
+// sends the request.
 type ownHeartbeatKey struct{}
 
 // send sends a heartbeat, and retries until the server responds or ctx is done.
@@ -55,7 +57,8 @@ func (h *heartbeats) send(ctx context.Context) (state *workflowservice.RecordAct
 	return state, err
 }
 
-// interceptedKey marks the context of a heartbeat that has passed intercept. A connection may have it twice.
+// interceptedKey marks the context of a heartbeat that has passed intercept. If the interceptor is installed twice on a
+// connection, the mark keeps the heartbeat from being handled twice.
 type interceptedKey struct{}
 
 // intercept adds the last details to a heartbeat of the plugin, and remembers the details of any other heartbeat.
@@ -87,7 +90,7 @@ func (h *heartbeats) intercept(
 
 // keepAlive sends heartbeats until ctx is done, often enough for this heartbeat timeout.
 func (h *heartbeats) keepAlive(ctx context.Context, timeout time.Duration) {
-	interval := unit // the first one comes soon: the timeout may be nearly over
+	interval := unit // send the first heartbeat soon, since the timeout may be nearly over
 	for backoff.Sleep(ctx, interval) {
 		if _, err := h.send(ctx); isGone(err) {
 			return

@@ -13,9 +13,9 @@ type options struct {
 	newMaxInterval time.Duration // the retry policy's new MaximumInterval, only in an update; 0 means unchanged
 }
 
-// unit is the step in which workers lengthen start-to-close. The next attempt has to distinguish their time from an
-// operator's, and the server stores no metadata for that. People type whole milliseconds, so the nanoseconds of a
-// timeout are its number of units.
+// unit is the step in which workers lengthen start-to-close. The next attempt has to tell the time that workers have
+// added from an operator's change, and the server does not record who changed an option. Operators set whole
+// milliseconds and each unit adds one nanosecond, so the leftover nanoseconds of a timeout count its units.
 const unit = 100*time.Millisecond + time.Nanosecond
 
 // unitsIn returns how many units cover a duration.
@@ -30,8 +30,8 @@ func withoutUnits(timeout time.Duration) time.Duration {
 	return timeout
 }
 
-// lengthen returns options with longer timeouts, and never with shorter ones: the server would permanently cap the
-// heartbeat timeout at them.
+// lengthen returns the options with the given times added to their timeouts. It never shortens a timeout, because the
+// server would then permanently cap the heartbeat timeout at the shorter value.
 func (o options) lengthen(moreStartToClose, moreScheduleToClose time.Duration) options {
 	rounded := o.startToClose.Truncate(time.Millisecond)
 	var units int64
@@ -46,7 +46,8 @@ func (o options) lengthen(moreStartToClose, moreScheduleToClose time.Duration) o
 		return o
 	}
 	o.startToClose = rounded + time.Duration(units)*unit
-	if o.scheduleToClose > 0 { // the server would cap start-to-close at it, which is not a multiple of unit
+	if o.scheduleToClose > 0 {
+		// The server caps start-to-close at schedule-to-close, which would destroy the count of units.
 		o.scheduleToClose = max(o.scheduleToClose, o.startToClose)
 	}
 	return o

@@ -20,7 +20,7 @@ var (
 	payloadsMu      sync.Mutex
 )
 
-// PayloadWaits reports that a payload waits for Redis until done is called, once.
+// PayloadWaits records that a payload has started to wait for Redis. Call done exactly once, when the wait ends.
 func PayloadWaits() (done func()) {
 	countPayloads(+1)
 	return func() { countPayloads(-1) }

@@ -12,7 +12,7 @@ import (
 //
 // When a worker stops, the SDK cancels its open polls, and drops the tasks that have arrived and not started. The
 // server counts a task as started once it is on its way, so such a task uses an attempt and waits for its timeout.
-// The SDK has a slot for each of these, which it has not marked as used yet.
+// Polls recognizes these polls and tasks by their slots, which the SDK has reserved but not yet marked as used.
 type Polls struct {
 	worker.SlotSupplier
 	drainFor time.Duration
@@ -20,7 +20,7 @@ type Polls struct {
 	mu       sync.Mutex
 	open     map[*worker.SlotPermit]struct{} // the slots of polls, and of requests for eager activities
 	draining bool
-	drained  chan struct{} // Drain waits for it; nil if it does not
+	drained  chan struct{} // closed when open becomes empty; nil unless Drain has started to wait
 }
 
 // maxDrain bounds Polls.Drain. The polls of an idle task queue stay open for a minute, and have no task to lose.
@@ -46,9 +46,9 @@ type pollsTuner struct {
 
 func (t pollsTuner) GetActivityTaskSlotSupplier() worker.SlotSupplier { return t.polls }
 
-// Drain gives the open polls a moment to return, and their tasks to start. Call it when the worker stops: the SDK
-// opens no more polls by then. It leaves ctx half of its time, for the request that reports the stop. A second call
-// returns immediately.
+// Drain gives the open polls a moment to return, and their tasks to start. Call it when the worker stops: the SDK opens
+// no more polls by then. Drain uses at most half of the time until ctx's deadline, and leaves the rest for the request
+// that reports the stop. A second call returns immediately.
 func (p *Polls) Drain(ctx context.Context) {
 	drained := make(chan struct{})
 	p.mu.Lock()

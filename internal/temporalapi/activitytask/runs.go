@@ -13,8 +13,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 )
 
-// Runs finds out when runs of workflows close or cancel their activities. It makes one request for each run in a round,
-// however many activities the run has. The zero value is ready for use, and safe for concurrent use.
+// Runs finds out when runs of workflows close or cancel their activities. It makes one request for each run in each
+// interval of Round, however many activities the run has. The zero value is ready for use, and safe for concurrent use.
 type Runs struct {
 	mu      sync.Mutex
 	watched map[history.Run]*watchedRun
@@ -30,7 +30,7 @@ type watchedRun struct {
 // watch is one call of Runs.watch.
 type watch struct {
 	awaits func(runState) bool
-	fire   func() // may be called again
+	fire   func() // starts the callback; further calls do nothing
 }
 
 // runState is what the server reports of a run.
@@ -42,7 +42,7 @@ type runState struct {
 
 // pendingRetry is an activity whose last attempt has failed.
 type pendingRetry struct {
-	attempt     int32 // the next or the running one
+	attempt     int32 // the number of the running attempt, or else of the next attempt
 	lastFailure *failurepb.Failure
 }
 
@@ -141,7 +141,7 @@ func poll(interval func() time.Duration, isTrue func(context.Context) bool, f fu
 		return isTrue(ctx)
 	}
 	var timer *time.Timer
-	timer = time.AfterFunc(math.MaxInt64, func() { // it must not fire before it is assigned
+	timer = time.AfterFunc(math.MaxInt64, func() { // start with an endless delay, so that the callback cannot run before timer is assigned
 		switch {
 		case ctx.Err() != nil:
 		case isTrueNow():

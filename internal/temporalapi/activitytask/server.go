@@ -57,7 +57,8 @@ func newServer(service workflowservice.WorkflowServiceClient, info activity.Info
 // resourceID is what proxies in front of Temporal route a request by.
 func (s *server) resourceID() string { return "workflow:" + s.execution.GetWorkflowId() }
 
-// errClientClosed is final, so the clock of a task that a stopped worker has dropped asks for no more time.
+// errClientClosed is a NotFound error, so that requests are not retried after it. If a stopped worker has dropped a
+// task, the task's Clock therefore stops asking for more time.
 var errClientClosed = serviceerror.NewNotFound("the client is closed")
 
 func (s *server) isClosed() bool { return s.conn != nil && s.conn.GetState() == connectivity.Shutdown }
@@ -94,7 +95,8 @@ func (s *server) setOptions(ctx context.Context, from, to options) (options, err
 		present = response.GetActivityOptions()
 		return err
 	})
-	if isRejection(err) && to.newMaxInterval > 0 { // the attempt needs its timeouts more than the right backoff
+	if isRejection(err) && to.newMaxInterval > 0 {
+		// Retry without the maximum interval: the timeouts matter more than the right backoff.
 		to.newMaxInterval = 0
 		return s.setOptions(ctx, from, to)
 	}
@@ -104,7 +106,8 @@ func (s *server) setOptions(ctx context.Context, from, to options) (options, err
 	return optionsOf(present), err
 }
 
-// updateOf returns the update that changes the options of an activity with this retry policy.
+// updateOf returns the values and the field mask that change an activity's options from "from" to "to". policy is the
+// activity's current retry policy.
 func updateOf(from, to options, policy *commonpb.RetryPolicy) (*activitypb.ActivityOptions, *fieldmaskpb.FieldMask) {
 	update := &activitypb.ActivityOptions{
 		StartToCloseTimeout:    durationpb.New(to.startToClose),
@@ -127,8 +130,8 @@ func updateOf(from, to options, policy *commonpb.RetryPolicy) (*activitypb.Activ
 	}
 	mask.Paths = append(mask.Paths, "retry_policy.maximum_attempts")
 
-	// The server accepts any intervals in a policy with one attempt, since they have no effect. From 1.32 on,
-	// it validates them when an update allows more.
+	// The server accepts any intervals in a policy with one attempt, since they have no effect. From 1.32 on, it
+	// validates them when an update allows more attempts, so replace invalid intervals.
 	if from.attempts == 1 && !hasValidIntervals(policy) {
 		update.RetryPolicy.InitialInterval = durationpb.New(time.Second)
 		update.RetryPolicy.MaximumInterval = durationpb.New(time.Second)
@@ -167,7 +170,8 @@ func (s *server) heartbeat(ctx context.Context, token []byte) (*workflowservice.
 
 var errNotPending = serviceerror.NewNotFound("the activity is not pending")
 
-// describe returns what the server knows of the activity. Its response has all pending activities of the workflow.
+// describe returns the server's information about the pending activity. To get it, describe has to fetch all pending
+// activities of the workflow.
 func (s *server) describe(ctx context.Context) (*workflowpb.PendingActivityInfo, error) {
 	response, err := s.service.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{
 		Namespace: s.namespace, Execution: s.execution,
@@ -234,8 +238,8 @@ func (s *server) unpause(ctx context.Context, jitter time.Duration) error {
 	})
 }
 
-// orSuccessor sends and retries a request whose replacement Temporal's API has announced. If the server no longer
-// implements it, orSuccessor sends the new one.
+// orSuccessor calls request, with retries. If the server no longer implements that API, orSuccessor calls successor,
+// which uses the replacement that Temporal has announced.
 func orSuccessor(ctx context.Context, request, successor func() error) error {
 	err := retry(ctx, request)
 	if codeOf(err) == codes.Unimplemented {
@@ -247,8 +251,8 @@ func orSuccessor(ctx context.Context, request, successor func() error) error {
 // retry makes a request until the server has given a final response, or ctx is done. The server may be busy
 // or limit the namespace's rate, so the delays double.
 //
-// A rejection means that the server has changed nothing. That is not known if an earlier try got no response, so
-// retry then returns the error of that try.
+// Callers take a rejection to mean that the server has changed nothing. But an earlier try that got no response may
+// have been executed, so in that case retry returns the earlier try's error instead of the rejection.
 func retry(ctx context.Context, request func() error) error {
 	delay := 50 * time.Millisecond
 	var unanswered error

@@ -15,25 +15,26 @@ import (
 
 // Slots wraps a worker's slot supplier, so that attempts that wait do not count against it.
 //
-// The SDK reserves a slot before it polls, and keeps it until the report. It does not link a slot to its task,
-// so the supplier's slots are a pool here. When an attempt starts to wait, one of them is released to the
-// supplier, and the worker can take another task. Code runs only while the pool has a slot for it. That may be
-// the slot of an open poll, or else an idle poll would block an attempt that has finished waiting.
+// The SDK reserves a slot before it polls, and keeps it until the report. It does not link a slot to its task, so the
+// supplier's slots are a pool here. When an attempt starts to wait, one of them is released to the supplier, and the
+// worker can take another task. Code runs only while the pool has a slot for it. An attempt may also use the slot of an
+// open poll. Otherwise an idle poll would block an attempt that has finished waiting.
 type Slots struct {
 	supplier   worker.SlotSupplier
 	maxWaiting int
-	poolSize   atomic.Int64 // a copy of size, which the supplier may read under a mutex of its own
-	requeues   atomic.Int64 // this worker's requeues that are in progress or waiting to start
+	// poolSize is a copy of size() that needs no lock, because the supplier may read it while holding its own mutex.
+	poolSize atomic.Int64
+	requeues atomic.Int64 // this worker's requeues that are in progress or waiting to start
 
 	mu      sync.Mutex
 	info    worker.SlotReservationInfo // from the SDK's last reservation; nil before the first
 	unused  []*worker.SlotPermit       // the supplier's slots that are not marked as used; with used, they form the pool
 	used    []*worker.SlotPermit       // the supplier's slots that are marked as used
-	issued  int                        // slots that the SDK has from Slots, for polls and for all attempts
+	issued  int                        // how many slots the SDK has reserved, for polls and for all attempts
 	waiting int                        // attempts that wait without a slot
 	running int                        // attempts that may run their code
 
-	queue       []chan struct{} // attempts in Take, first come first served; each is closed when it may run
+	queue       []chan struct{} // one channel for each attempt in Take, in order; closed when the attempt may run
 	stopGrowing func()          // not nil while a goroutine reserves slots for the queue
 	hasRoom     chan struct{}   // closed when fewer than maxWaiting attempts wait; nil if nobody waits for that
 }
@@ -98,11 +99,11 @@ func (s *Slots) ReleaseSlot(info worker.SlotReleaseInfo) {
 	s.update(slotinfo.Reason(info.Reason()), func() { s.issued-- })
 }
 
-// MaxSlots implements worker.SlotSupplier. The SDK subtracts all attempts from it for its gauge of available
-// slots, including those that wait.
+// MaxSlots implements worker.SlotSupplier. It adds the waiting attempts to the supplier's maximum, because the SDK
+// subtracts all attempts, even waiting ones, to compute its gauge of available slots.
 func (s *Slots) MaxSlots() int {
 	size := s.supplier.MaxSlots()
-	if size == 0 { // unknown
+	if size == 0 { // the supplier's maximum is unknown
 		return 0
 	}
 	s.mu.Lock()
@@ -133,14 +134,15 @@ func (s *Slots) countRequeue() (done func()) {
 	return func() { s.requeues.Add(-1) }
 }
 
-// requeuesAreBehind reports whether the worker should take no task for now. A requeue takes more requests than a poll,
-// so the attempts of a long line would otherwise pile up until they time out.
+// requeuesAreBehind reports whether this worker has requeues pending while the process is at its limit of concurrent
+// requeues. The worker then takes no new task. A requeue takes more requests than a poll, so attempts would otherwise
+// arrive faster than they are requeued, and pile up until they time out.
 func (s *Slots) requeuesAreBehind() bool {
 	return s.requeues.Load() > 0 && len(requeueing) == cap(requeueing)
 }
 
-// issue adds a slot to the pool, and reports whether the SDK gets it. It does not if attempts that have
-// waited need it.
+// issue adds a slot to the pool, and reports whether the SDK may use the slot for a new task. Attempts that have
+// finished waiting and need a slot come first.
 func (s *Slots) issue(slot *worker.SlotPermit) (issued bool) {
 	s.update(slotinfo.Unused, func() {
 		s.unused = append(s.unused, slot)
@@ -153,8 +155,8 @@ func (s *Slots) issue(slot *worker.SlotPermit) (issued bool) {
 	return issued
 }
 
-// update calls change under the mutex, and acts on the new state. If the pool then has too many slots, it
-// prefers to release those that match the reason.
+// update calls change under the mutex, then serves the queued attempts and releases surplus slots to the supplier. It
+// releases used slots first if reason is TaskProcessed, and unused slots first otherwise.
 func (s *Slots) update(reason slotinfo.Reason, change func()) {
 	s.mu.Lock()
 	waitedBefore := s.waiting
@@ -222,14 +224,14 @@ func (s *Slots) grow(ctx context.Context, info reservation) {
 	for ctx.Err() == nil {
 		slot, err := s.supplier.ReserveSlot(ctx, info)
 		if err != nil || slot == nil {
-			backoff.Sleep(ctx, time.Second) // as the SDK does
+			backoff.Sleep(ctx, time.Second) // the SDK waits as long after a failed reservation
 			continue
 		}
 		s.update(slotinfo.Unused, func() { s.unused = append(s.unused, slot) })
 	}
 }
 
-// tryRun lets an attempt run if that needs no wait, and reports whether it may.
+// tryRun counts an attempt as running if a slot is available immediately, and reports whether one was.
 func (s *Slots) tryRun(from slotState) (mayRun bool) {
 	run := func() {
 		mayRun = len(s.queue) == 0 && s.running < s.size()
@@ -273,7 +275,7 @@ func (s *Slots) awaitRun(ctx context.Context) (mayRun bool) {
 	return mayRun
 }
 
-// count counts an attempt that changes its state. The caller holds mu.
+// count updates the numbers of running and waiting attempts when an attempt changes its state. The caller holds mu.
 func (s *Slots) count(from, to slotState) {
 	switch from {
 	case slotRunning:
@@ -306,8 +308,8 @@ func pop(slots *[]*worker.SlotPermit) *worker.SlotPermit {
 	return oldest
 }
 
-// Slot is one attempt's part in the Slots of its worker. With the zero value, the attempt keeps the SDK's slot
-// whatever it does. It is not safe for concurrent use.
+// Slot is the handle with which one attempt takes and yields a slot of its worker. With the zero value, the attempt
+// keeps the SDK's slot even while it waits. It is not safe for concurrent use.
 type Slot struct {
 	slots *Slots
 	state slotState
@@ -318,7 +320,7 @@ type slotState int
 const (
 	slotIdle    slotState = iota
 	slotRunning           // the attempt may run its code
-	slotWaiting           // the worker may take another task instead
+	slotWaiting           // the attempt waits, and the worker may use its slot for another task
 )
 
 // TryTake takes a slot for the attempt's code if one is free, and reports whether the attempt has one.

@@ -6,9 +6,10 @@ import "time"
 // failure to be reported. Otherwise the activity stays started until it times out.
 
 const (
-	// maxStopGrace is a third of the plugin's default stop timeout.
+	// maxStopGrace is the longest grace period for a wait while the worker stops. It is a third of the plugin's default
+	// stop timeout.
 	maxStopGrace = 10 * time.Second
-	// maxReportTime is how much of the stop timeout remains after the last wait.
+	// maxReportTime is the most time that is reserved at the end of the stop timeout for reporting an attempt's result.
 	maxReportTime = time.Second
 )
 
@@ -18,8 +19,8 @@ func (w *Worker) NoteStop() {
 	w.stoppedAt.CompareAndSwap(nil, &now)
 }
 
-// GraceLeft returns how much is left of the first third of the stop timeout, or of the stop's first 10 s if that is
-// shorter. Call it when the SDK has reported the stop. w may be nil.
+// GraceLeft returns how much longer waits may continue while the worker stops. The grace period starts with the stop, and lasts
+// for a third of the stop timeout, or 10 s if that is shorter. Call GraceLeft when the SDK has reported the stop. w may be nil.
 func (w *Worker) GraceLeft() time.Duration {
 	if w == nil {
 		return maxStopGrace
@@ -31,7 +32,8 @@ func (w *Worker) GraceLeft() time.Duration {
 // that starts late in the stop still gets a grace period. A period below maxStopGrace ends just before the stop
 // timeout at the latest: with a timeout of 6 s it is 2 s at first, and 1 s after 4 s.
 //
-// The full grace is never cut: the SDK stops activities after local activities, so they may have much more time left.
+// A grace period of maxStopGrace is never shortened. The SDK stops activities only after local activities, so
+// activities may have much more time left than the stop timeout suggests.
 func (w *Worker) GraceFromNow() time.Duration {
 	if w == nil || w.stopGrace() == maxStopGrace {
 		return maxStopGrace

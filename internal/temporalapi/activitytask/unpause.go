@@ -47,9 +47,9 @@ func (p ownPause) finish(err error) {
 	}
 }
 
-// restartTimers lets an attempt time out whose report has not reached the server. The server drops the timers that fire
-// during a pause, and creates new ones only when the options are updated. An attempt that has ended gets no update,
-// because that could expire the schedule-to-start timeout of its retry.
+// restartTimers makes sure that the attempt times out if its result has not reached the server. The server drops the
+// timers that fire during a pause, and creates new ones only when the options are updated. An attempt that has ended
+// gets no update, because that could expire the schedule-to-start timeout of its retry.
 func (p ownPause) restartTimers(ctx context.Context) error {
 	if p.server.isClosed() {
 		return errClientClosed

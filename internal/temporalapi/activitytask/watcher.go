@@ -14,11 +14,11 @@ import (
 	"go.temporal.io/sdk/activity"
 )
 
-// Watcher finds out whether the server still wants an attempt. It only reads: a heartbeat would keep an attempt
-// alive whose code hangs, and Temporal Cloud bills it. A Watcher is safe for concurrent use.
+// Watcher finds out whether the server still wants an attempt. It sends no heartbeats for that, because they would keep
+// a hanging attempt alive, and Temporal Cloud bills them. A Watcher is safe for concurrent use.
 type Watcher struct {
 	server           *server
-	runID            string // of the workflow, or of a standalone activity
+	runID            string // the run id of a standalone activity
 	attempt          int32
 	heartbeatTimeout time.Duration
 	lastHeartbeat    atomic.Pointer[time.Time]
@@ -31,7 +31,7 @@ func NewWatcher(service workflowservice.WorkflowServiceClient, info activity.Inf
 	return w
 }
 
-// NoteHeartbeat reports that the heartbeat timeout starts again.
+// NoteHeartbeat records that the attempt has sent a heartbeat, which restarts its heartbeat timeout.
 func (w *Watcher) NoteHeartbeat() {
 	now := time.Now()
 	w.lastHeartbeat.Store(&now)
@@ -45,7 +45,7 @@ func (w *Watcher) IsWanted(ctx context.Context) (bool, error) {
 		return err
 	})
 	if isRejection(err) {
-		return true, nil // the worker is not allowed to query it
+		return true, nil // the worker may not query the server, so assume that the attempt is wanted
 	}
 	return state == enumspb.PENDING_ACTIVITY_STATE_STARTED, err
 }
@@ -63,8 +63,8 @@ func (w *Watcher) IsWorkflowPaused(ctx context.Context) bool {
 // SDK's cause after a rejected heartbeat.
 var ErrGivenUp = serviceerror.NewNotFound("Temporal has given up on this attempt: it timed out, or its workflow has closed")
 
-// AfterClose calls f on its own goroutine when the attempt's workflow has closed, or the standalone activity. Call
-// stop once.
+// AfterClose calls f on its own goroutine when the attempt's workflow has closed or, for a standalone activity, when
+// the server has ended the attempt. Call stop once.
 func (w *Watcher) AfterClose(runs *Runs, f func()) (stop func()) {
 	if w.isStandalone() {
 		return poll(everyRound, w.hasEnded, f)
@@ -91,7 +91,7 @@ func (w *Watcher) AfterHeartbeatTimeout(f func()) (stop func()) {
 }
 
 func (w *Watcher) nextQueryIn() time.Duration {
-	const serverDelay = 2 * time.Second // its timers are late
+	const serverDelay = 2 * time.Second // the server's timers can fire this late
 	left := w.heartbeatTimeout - w.silence()
 	if left < 0 { // the last query found the attempt alive: the SDK has sent a heartbeat late, or another process sends them
 		left = w.heartbeatTimeout

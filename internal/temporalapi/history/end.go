@@ -11,9 +11,9 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// EndOf returns how a run ended, by the event that closed its history, and the id of its
-// successor. Without a successor ("") the end is final. For a run that continued as new it
-// returns the successor only, and for other events nothing. end has Status, Reason and Final.
+// EndOf reads the event that closed a run's history. It returns how the run ended, in the fields Status, Reason and
+// Final of end, and the id of the next run. If there is no next run, next is "" and the end is final. For a run that
+// continued as new, only next is set. For an event that closes no run, both results are zero.
 func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) {
 	switch ev.GetEventType() {
 	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_COMPLETED:

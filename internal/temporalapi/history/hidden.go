@@ -14,8 +14,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/excerpt"
 )
 
-// Converters knows a program's own failure converters that leave ordinary texts in history. The zero value is ready
-// for use, and safe for concurrent use.
+// Converters tracks the failure converters of a program's clients, to find out whether they write error texts to
+// history or hide them. The zero value is ready for use, and safe for concurrent use.
 type Converters struct {
 	anyHides atomic.Bool
 	own      atomic.Pointer[converter.FailureConverter] // the converter that was added last

@@ -63,7 +63,7 @@ func CloseTime(ctx context.Context, server workflowservice.WorkflowServiceClient
 // requestCloseEvent returns the event that closed a run, or nil if the run is open. The server holds the request for up
 // to 20 s while the run is open.
 func requestCloseEvent(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) (*historypb.HistoryEvent, error) {
-	// Without this, the server reports a retried run as continued as new, for old clients.
+	// Without this header, the server assumes an old client, and reports a retried run as continued as new.
 	ctx = metadata.AppendToOutgoingContext(ctx, "supported-features", "follows-next-run-id")
 	request := &workflowservice.GetWorkflowExecutionHistoryRequest{
 		Namespace:              run.Namespace,
@@ -73,7 +73,8 @@ func requestCloseEvent(ctx context.Context, server workflowservice.WorkflowServi
 		SkipArchival:           true,
 	}
 	last, err := lastEvent(ctx, server, request)
-	if end, next := EndOf(last); end.Status == "" && next == "" { // for a paused run, the server sends its last event
+	if end, next := EndOf(last); end.Status == "" && next == "" {
+		// The event is no close event. For a paused run, the server sends the last event although the run is open.
 		return nil, err
 	}
 	return last, nil

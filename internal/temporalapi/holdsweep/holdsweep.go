@@ -44,10 +44,12 @@ import (
 const (
 	// sweepEvery is the interval at which a worker tries to sweep a name for which activities wait.
 	sweepEvery = 3 * time.Second
-	// askEvery is the interval of the requests about one holder. Holds that are younger than this cause no request.
+	// askEvery is how often Temporal is queried about the workflow of one hold. Holds that are younger than this cause
+	// no query.
 	askEvery = 25 * time.Second
-	// grace is the time from the close of a run until its holds are freed, 55 s. The workers of its activities check once
-	// in each round whether the run has closed, so two rounds allow for one request that fails.
+	// grace is the time from the close of a run until its holds are freed, 55 s. It gives workers time to cancel the
+	// run's activities. They check once in each activitytask.Round whether the run has closed, so two rounds allow for
+	// one failed check.
 	grace = 2*activitytask.Round + 5*time.Second
 	// forgetAfter is how long a Sweeper remembers a name or a holder that nobody waits for.
 	forgetAfter = 10 * time.Minute
@@ -55,13 +57,15 @@ const (
 	requestTimeout = 5 * time.Second
 	// maxConcurrentChecks limits the requests to Temporal that one sweep has in flight.
 	maxConcurrentChecks = 8
-	// maxSweepTime is how long a sweep starts new checks. It leaves the other holders to the next sweep.
+	// maxSweepTime is the time after which a sweep starts no more checks. The unchecked holders are left to the next sweep.
 	maxSweepTime = 2 * time.Second
-	// leaseTTL outlasts a sweep. The other workers wait that long for a worker that dies during its sweep.
+	// leaseTTL is the TTL of the lease during a sweep, and is longer than a sweep takes. If a worker dies during its
+	// sweep, the other workers wait this long.
 	leaseTTL = maxSweepTime + requestTimeout + time.Second
 	// resultTTL is how long the lease stays after a sweep. It ends before the same worker's next sweep.
 	resultTTL = 2 * time.Second
-	// maxResultAge is how long a worker relies on other workers without seeing a new result.
+	// maxResultAge is how long a worker waits for a new result of another worker's sweep. After that, it sweeps even
+	// without the lease.
 	maxResultAge = 15 * time.Second
 	// maxClockSkew is how far the clock of another worker may be ahead before its notes are ignored.
 	maxClockSkew = 5 * time.Second
@@ -77,8 +81,8 @@ type Store interface {
 // Target is a lock or a limit for which an activity waits.
 type Target struct {
 	Name    string
-	Permits int       // the highest number that may be held; 0 for a lock
-	Oldest  time.Time // when its oldest holder got it; zero if unknown
+	Permits int       // the highest permit number that may be held; 0 for a lock
+	Oldest  time.Time // when the oldest holder acquired the lock or permit; zero if unknown
 }
 
 // Waiter is what a sweep needs from the activity that waits.
@@ -88,7 +92,8 @@ type Waiter struct {
 	Stop      <-chan struct{} // closed when its worker stops
 }
 
-// Sweeper has what one worker knows of the holders that its activities wait for. It is safe for concurrent use.
+// Sweeper checks the holds that one worker's activities wait for, and frees the holds of closed workflows. It is safe
+// for concurrent use.
 type Sweeper struct {
 	log       *slog.Logger
 	observe   func(age time.Duration)
@@ -96,7 +101,7 @@ type Sweeper struct {
 	ledger    ledger
 
 	mu       sync.Mutex
-	targets  map[Target]progress // without Oldest
+	targets  map[Target]progress // Target.Oldest is zero in the keys
 	prunedAt time.Time
 }
 
@@ -109,7 +114,7 @@ type progress struct {
 
 // result is what a sweep without failures reports to the other workers.
 type result struct {
-	AtMicros  int64         `json:"at"`                  // distinguishes the sweeps
+	AtMicros  int64         `json:"at"`                  // when the sweep ended, so that each sweep has a different result
 	OldestAge time.Duration `json:"oldest_ns,omitempty"` // the age of the oldest hold; 0 without any
 }
 
@@ -140,8 +145,8 @@ func (s *Sweeper) IsDue(t Target) bool {
 	return true
 }
 
-// Sweep checks the holders of a target and frees those that are due, unless another worker does so. What fails is left
-// to the next sweep.
+// Sweep checks the holders of a target, and frees the holds of workflows that closed long enough ago. It leaves that to
+// another worker if that worker has the lease. The next sweep retries any check that fails.
 func (s *Sweeper) Sweep(ctx context.Context, store Store, w Waiter, t Target) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -224,9 +229,9 @@ func (s *Sweeper) checkAll(ctx context.Context, store Store, w Waiter, name stri
 	return !failed.Load()
 }
 
-// check frees a hold if its run has closed and its activities were canceled. Only a response that this worker has just
-// got can show that: a cluster that lags behind may not know a run at first. check returns false if this worker cannot
-// look up the run.
+// check frees a hold if its run has closed and its activities were canceled. It always queries Temporal first instead
+// of trusting an earlier response, because a Temporal cluster that lags behind may at first report an open run as
+// unknown. check returns false if this worker cannot look up the run.
 func (s *Sweeper) check(ctx context.Context, store Store, w Waiter, name string, h hold.Holder) bool {
 	if h.IsStray {
 		_ = store.Free(ctx, name, h.Grant) // the next sweep tries again

@@ -10,7 +10,8 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 )
 
-// ledger has what one worker knows of holders. It does no I/O, and is safe for concurrent use.
+// ledger records, for one worker, what Temporal has reported about each hold and when to query again. It does no I/O,
+// and is safe for concurrent use.
 type ledger struct {
 	mu      sync.Mutex
 	holders map[string]*holder // by token
@@ -20,14 +21,14 @@ type ledger struct {
 type holder struct {
 	note
 	seenAt  time.Time // when the ledger last used this entry
-	retryAt time.Time // set while a request of this worker is in flight, and after one has failed
+	retryAt time.Time // this worker sends no query before this time; set when a query starts, and cleared if it succeeds
 	warned  bool
 }
 
 // due merges the notes of other workers, and returns the holders that have to be checked, the most overdue first.
 func (l *ledger) due(holders []hold.Holder, sharedNotes string) (due []hold.Holder) {
 	var shared map[string]note
-	_ = json.Unmarshal([]byte(sharedNotes), &shared) // without them, this worker has its own notes
+	_ = json.Unmarshal([]byte(sharedNotes), &shared) // if the shared notes are unreadable, use only this worker's notes
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -42,7 +43,7 @@ func (l *ledger) due(holders []hold.Holder, sharedNotes string) (due []hold.Hold
 	return due
 }
 
-// notes returns the notes of the holders for other workers.
+// notes returns this worker's notes about the holders as JSON, to be shared with other workers.
 func (l *ledger) notes(holders []hold.Holder) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -54,7 +55,8 @@ func (l *ledger) notes(holders []hold.Holder) string {
 	return string(text)
 }
 
-// beginRequest reports whether this worker may query Temporal about a holder. Sweeps may overlap.
+// beginRequest reports whether this worker may query Temporal about a holder now, and if so records the start of the
+// query. It returns false after a recent failure, and while an overlapping sweep has a query in flight.
 func (l *ledger) beginRequest(h hold.Holder) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -4,9 +4,9 @@ import "time"
 
 // note is what Temporal has reported about the run of a hold, to any worker. Workers share its JSON.
 type note struct {
-	AnsweredAt   time.Time `json:"answered,omitzero"` // the last request that succeeded
-	FreeAt       time.Time `json:"free,omitzero"`     // zero while the run is open, as far as is known
-	FailingSince time.Time `json:"failing,omitzero"`  // the first request that has failed since AnsweredAt
+	AnsweredAt   time.Time `json:"answered,omitzero"` // when a query last succeeded
+	FreeAt       time.Time `json:"free,omitzero"`     // when the hold may be freed; zero until the run is known to be closed
+	FailingSince time.Time `json:"failing,omitzero"`  // when the first failed query after AnsweredAt was sent
 }
 
 // dueAt returns when a worker has to query Temporal again.
@@ -44,7 +44,8 @@ func (n *note) recordAnswer(run runState) (mayFree bool) {
 	case n.FreeAt.IsZero():
 		n.FreeAt = now.Add(grace)
 	}
-	// If no worker has reached Temporal for a while, the workers of the run's activities may not have reached it either.
+	// If no worker has reached Temporal for a while, the workers of the run's activities may not have reached it
+	// either. Give them time to notice that the run has closed.
 	if run.isClosed && !n.FailingSince.IsZero() && now.Sub(n.FailingSince) >= askEvery {
 		n.postpone(now.Add(askEvery + requestTimeout))
 	}

@@ -36,7 +36,8 @@ func (d *Driver) Retrieve(ctx converter.StorageDriverRetrieveContext, claims []c
 	return all, nil
 }
 
-// retrieve tries to read a payload with one of the SDK's permits. If Redis is unavailable, it then waits without the permit.
+// retrieve first tries to read a payload while holding a permit of the SDK's limiter. If Redis is unavailable, it
+// releases the permit and waits for Redis.
 func (d *Driver) retrieve(
 	ctx context.Context, call converter.StorageDriverRetrieveContext, claim converter.StorageDriverClaim,
 ) (raw []byte, err error) {
@@ -67,14 +68,14 @@ func (d *Driver) retrieve(
 	return raw, err
 }
 
-// read returns the bytes of a payload in Redis, which other readers share.
+// read returns the bytes of a payload in Redis. Other readers share the slice, so the caller must not change it.
 func (d *Driver) read(ctx context.Context, claim map[string]string) ([]byte, error) {
 	store, err := d.storeOf(ctx, claim[claimNamespace])
 	if err != nil {
 		return nil, err
 	}
 	key := redisstate.Key{ID: claim[claimID], Digest: redisstate.Digest(claim[claimDigest])}
-	raw, _, err := redisstate.For[[]byte](store).Get(ctx, key) // JSON has bytes in base64
+	raw, _, err := redisstate.For[[]byte](store).Get(ctx, key) // decodes the stored JSON string from base64
 	if errors.Is(err, redisstate.ErrNotFound) {
 		return nil, fmt.Errorf("worker: the payload %s is not in Redis any more, and history has only its id: "+
 			"restore Redis' data, and raise ExternalPayloads.TTL (%s) if it expired: %w", key.ID, d.options.TTL, err)

@@ -22,7 +22,8 @@ func (d *Driver) SelectDriver(call converter.StorageDriverSelectContext, payload
 	return d, nil
 }
 
-// staysInRequest reports whether a payload goes to Temporal instead of Redis, and counts it if so.
+// staysInRequest reports whether a payload goes to Temporal instead of Redis. If so, it counts the payload's size
+// against the room in the request or history.
 func (d *Driver) staysInRequest(call converter.StorageDriverSelectContext, payload *commonpb.Payload) bool {
 	ctx, size := call.Context, proto.Size(payload)
 	if isHeartbeat(ctx) {
@@ -36,7 +37,7 @@ func (d *Driver) staysInRequest(call converter.StorageDriverSelectContext, paylo
 	}
 	namespace := options.Namespace + namespaceSuffix
 
-	// Keys encrypt a payload only in Redis.
+	// With encryption keys, keep using Redis even if it is nearly full: the keys would not encrypt a payload in history.
 	savesMemory := d.isNearlyFull(ctx) && options.Keys == nil && !d.isInRedis(ctx, conn, namespace, payload)
 	if savesMemory && d.takeForMemory(call.Context, routeOf(call.Context, call.Target), size) {
 		d.warning.Do(func() {
@@ -58,19 +59,20 @@ func (d *Driver) staysInRequest(call converter.StorageDriverSelectContext, paylo
 	return true
 }
 
-// takeInOutage reports whether a payload that Redis cannot store may go to Temporal, and counts it if so.
+// takeInOutage reports whether a payload that Redis cannot store may go to Temporal. If so, it reserves room for the payload.
 func (d *Driver) takeInOutage(ctx context.Context, r route, bytes int) bool {
 	return d.take(r, bytes, func() bool { return d.history.takeInOutage(ctx, r, bytes) })
 }
 
-// takeForMemory reports whether a payload that a nearly full Redis could still store may go to Temporal instead, and
-// counts it if so. The retry of a workflow task always uses Redis, because the task may have been too large on another
-// worker.
+// takeForMemory reports whether a payload that a nearly full Redis could still store may go to Temporal instead. If so,
+// it reserves room for the payload. The retry of a workflow task always uses Redis, because the task may have been too
+// large on another worker.
 func (d *Driver) takeForMemory(ctx context.Context, r route, bytes int) bool {
 	return !d.tasks.isRetry(r) && d.take(r, bytes, func() bool { return d.history.takeForMemory(ctx, r.target, bytes) })
 }
 
-// take applies the rules for queries and workflow tasks, and leaves all other decisions to the budget.
+// take reports whether a payload may go to Temporal, and if so reserves room for it. The arguments and results of queries have
+// their own room, and a workflow task that was too large before gets none. In all other cases, fromBudget decides.
 func (d *Driver) take(r route, bytes int, fromBudget func() bool) bool {
 	switch {
 	case r.queryArguments != nil:
@@ -101,13 +103,15 @@ func (d *Driver) isNearlyFull(ctx context.Context) bool {
 // earlyClaim is the result of writeEarly.
 type earlyClaim struct {
 	data   map[string]string
-	expiry *time.Timer // in case the SDK never calls Store
+	expiry *time.Timer // deletes the claim if the SDK never calls Store
 }
 
 // writeEarly tries once to write a payload before the SDK calls Store, and keeps the claim for that call. If a write fails in
 // Store, the payload can reach Temporal only inside its claim, where it is a third larger.
 func (d *Driver) writeEarly(ctx context.Context, conn *redisstate.Conn, namespace string, payload *commonpb.Payload) error {
-	if isHeartbeat(ctx) { // thousands of activities may send one concurrently, and a selector gets none of the SDK's permits
+	if isHeartbeat(ctx) {
+		// Limit the concurrent writes. Thousands of activities may send heartbeats at the same time, and the SDK's
+		// limiter does not cover SelectDriver.
 		if err := d.heartbeatWrites.Acquire(ctx, 1); err != nil {
 			return err
 		}

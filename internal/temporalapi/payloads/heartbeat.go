@@ -34,13 +34,14 @@ func markLastHeartbeat(ctx context.Context, target converter.StorageDriverTarget
 
 // heartbeatTimes has the time until which each heartbeat in flight may use Redis. It is safe for concurrent use.
 type heartbeatTimes struct {
-	halves sync.Map // time.Time by the Done channel of the heartbeat's context
+	halves sync.Map // maps the Done channel of a heartbeat's context to the deadline that firstHalf has set
 }
 
 // firstHalf returns a context that is done when half of a heartbeat's time is over, which leaves the other half for the request
 // to Temporal. All details of one heartbeat share that half. The activity does not time out until done is called.
 //
-// The context ignores the cancellation of ctx. A canceled activity still sends heartbeats, and Redis is not at fault then.
+// The context ignores the cancellation of ctx. A canceled activity still sends heartbeats, and their writes must not
+// fail as if Redis were unavailable.
 func (h *heartbeatTimes) firstHalf(ctx context.Context) (_ context.Context, done func()) {
 	deadline, hasDeadline := ctx.Deadline()
 	if !hasDeadline {
@@ -52,8 +53,8 @@ func (h *heartbeatTimes) firstHalf(ctx context.Context) (_ context.Context, done
 	}
 	half, _ := found.(time.Time)
 	within, cancel := context.WithDeadline(context.WithoutCancel(ctx), half)
-	endWatch := outage.Begin(ctx) // for a heartbeat of the running code
-	resume := pauseClocksIfSlow() // for the last heartbeat
+	endWatch := outage.Begin(ctx) // extends the timeout if the activity's code is still running
+	resume := pauseClocksIfSlow() // extends the timeout if the code has already returned
 	return within, func() {
 		resume()
 		endWatch()

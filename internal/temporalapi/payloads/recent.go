@@ -1,10 +1,10 @@
 package payloads
 
-// maxCounted bounds each half of a recentMap, to about 5 MB.
+// maxCounted limits the entries in each of a recentMap's two maps, so that each takes about 5 MB at most.
 const maxCounted = 20_000
 
-// recentMap is a map that forgets the entries that were not set for the longest time: when recent is full, it replaces older.
-// Zero values take no memory. The zero recentMap is ready to use.
+// recentMap is a map that forgets the entries that were not set for the longest time: when the map recent is full, it becomes
+// the map older, whose previous entries are dropped. Zero values take no memory. The zero recentMap is ready to use.
 type recentMap[K, V comparable] struct {
 	recent, older map[K]V
 }

@@ -62,7 +62,7 @@ func (d *Driver) afterCompletion(ctx context.Context, request *workflowservice.R
 	d.tasks.update(workflow, func(s *taskState) {
 		kept = s.kept
 		s.kept.forQueries = 0
-		if err == nil { // otherwise the SDK may send the request again
+		if err == nil { // after an error, keep the state, because the SDK may send the request again
 			s.kept, s.tooLarge = keptPayloads{}, tooLargeTask{}
 		}
 	})
@@ -70,8 +70,9 @@ func (d *Driver) afterCompletion(ctx context.Context, request *workflowservice.R
 		d.history.add(kept.run, min(kept.forQueries, d.bytesLikeQueryResults(request)))
 	}
 
-	// A task that is too large even with references has to keep its cause. The SDK reports only the first failure of a task, so
-	// Temporal would retry such a task forever.
+	// Mark the task for a retry only if it would fit with its payloads in Redis. Any other task has to keep the failure
+	// cause that terminates its workflow. The SDK reports only the first failure of a task, so Temporal would otherwise
+	// retry that task forever.
 	if limit, isTooLarge := exceededLimit(err); isTooLarge && kept.bytes > 0 && d.sizeWithReferences(ctx, request, kept) <= limit {
 		d.tasks.update(workflow, func(s *taskState) { s.tooLarge = tooLargeTask{run: kept.run, token: token, at: time.Now()} })
 	}

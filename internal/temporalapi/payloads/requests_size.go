@@ -20,8 +20,9 @@ const (
 	eventOverheadBytes = 256
 )
 
-// checkSizeOfEvents returns gRPC's error for a request that is too large, if the driver's payloads bring a request just below the
-// limit. Temporal would accept that request, and then terminate the workflow because the resulting events exceed the limit.
+// checkSizeOfEvents rejects a request that is just below Temporal's size limit because of the payloads that the driver
+// has left in it. Temporal would accept that request, and then terminate the workflow because the resulting events
+// exceed the limit. The error imitates gRPC's error for a request that is too large.
 func (d *Driver) checkSizeOfEvents(ctx context.Context, request *workflowservice.RespondWorkflowTaskCompletedRequest) error {
 	kept := d.tasks.stateOf(workflowOf(request)).kept
 	if kept.bytes == 0 {
@@ -50,7 +51,8 @@ func (d *Driver) sizeWithReferences(ctx context.Context, request proto.Message, 
 	}
 	_ = proxy.VisitPayloads(ctx, request, proxy.VisitPayloadsOptions{Visitor: count, SkipSearchAttributes: true}) // count never fails
 
-	// A codec on the connection may have enlarged small payloads, which the driver never gets.
+	// Subtract at most the bytes that the driver has left in the request. Other payloads may be large only because a
+	// codec on the connection has enlarged them, and the driver never gets those.
 	return proto.Size(request) - min(saved, kept.bytes)
 }
 

@@ -11,7 +11,7 @@ import (
 const maxTaskTime = 2 * time.Minute
 
 // rememberTooLarge is how long a process remembers that a task was too large, unless it completes the task itself. It cannot
-// know whether another worker has. Temporal retries a workflow task after about ten minutes at most.
+// know whether another worker has completed the task. Temporal retries a workflow task after about ten minutes at most.
 const rememberTooLarge = 15 * time.Minute
 
 // workflowKey identifies a workflow. The response to a workflow task does not name its run.
@@ -38,7 +38,7 @@ type openTask struct {
 
 // taskState is what a process knows about the current tasks of a workflow.
 type taskState struct {
-	withQuery, retries int // numbers of open tasks
+	withQuery, retries int // how many open tasks have a query, and how many are retries
 	kept               keptPayloads
 	tooLarge           tooLargeTask
 }
@@ -47,7 +47,7 @@ type taskState struct {
 type keptPayloads struct {
 	run        converter.StorageDriverTargetInfo
 	bytes      int
-	forQueries int // the part of bytes that the budget has not counted
+	forQueries int // the part of bytes that is assumed to be query results, which historyBudget does not count
 }
 
 // tooLargeTask is a task whose response was too large only because of keptPayloads.
@@ -93,7 +93,8 @@ func (w *workflowTasks) endQuery(token string) {
 	})
 }
 
-// count changes the numbers of a workflow's open tasks, which w.workflows may have forgotten. The caller holds mu.
+// count adds change to the counts of a workflow's open tasks. It stops at 0, because w.workflows may have evicted the
+// workflow since the task was counted. The caller holds mu.
 func (w *workflowTasks) count(task openTask, change int) {
 	state := w.workflows.load(task.workflow)
 	if task.hasQuery {

@@ -3,15 +3,16 @@ package queuelimit
 import "time"
 
 const (
-	// longWait is how long a task has to wait in a worker to count as part of the crowd. An urgent task overtakes the
-	// crowd sooner than that.
+	// longWait is how long a task has to wait in a worker before the worker assumes that many tasks are waiting (see
+	// crowd). An urgent task overtakes the others, and so waits less than this.
 	longWait = 5 * time.Second
-	// crowdMemory is for how long a worker assumes that the crowd is still there. In a large fleet, it rarely gets a turn.
+	// crowdMemory is how long after its last long wait a worker still assumes that many tasks are waiting. It is long,
+	// because in a large fleet each worker's tasks rarely get a turn.
 	crowdMemory = 10 * time.Minute
 )
 
-// crowd is what a worker knows about the tasks that wait long for locks and limits in all workers of its queue. The
-// worker sees only its own tasks, so it takes the last of them that has waited long as typical.
+// crowd estimates the priority of the tasks that have long been waiting for locks and limits in all workers of a task
+// queue. A worker sees only its own tasks, so it takes the priority of its last task that has waited long as typical.
 type crowd struct {
 	priority int
 	seen     time.Time
@@ -25,7 +26,7 @@ func (c *crowd) note(task Task) {
 	}
 }
 
-// yieldsTo reports whether there is a crowd, and the task should start before it.
+// yieldsTo reports whether tasks have recently had long waits, and the given task should start before such tasks.
 func (c *crowd) yieldsTo(task Task) bool {
 	goesFirst := task.Priority < c.priority || (task.Priority == c.priority && !task.HadPermit)
 	return goesFirst && time.Since(c.seen) < crowdMemory

@@ -28,10 +28,10 @@
 // no task for a second ends that expectation, and releases its permit, or an idle worker would starve a busy one. It
 // stays open, because canceling a poll loses tasks.
 //
-// Without a backlog, a permit would only be kept from the worker that gets the next task. So a worker then has one
-// open poll. It still waits for a permit to open that, so that a full limit pulls no tasks, but releases the permit
-// immediately. The task gets another in Claim. A task that is older than its poll shows that there is a backlog again.
-// So few tasks wait in the worker, and those are served by priority.
+// Without a backlog, a poll that kept its permit would only withhold it from the worker that gets the next task. So a worker
+// then has just one open poll. The worker still waits for a permit before it opens the poll, so that no tasks are pulled while
+// the limit is full, but releases the permit immediately. The task gets another permit in Claim. A task that is older than its
+// poll shows that there is a backlog again. As a result, few tasks wait in the worker, and those are served by priority.
 //
 // Under a token budget, free permits would all pull tasks when a debt ends, and an urgent task would have to wait for
 // the debt of all those. So a worker announces the tokens that activities usually spend (usage.go) for each task that it
@@ -46,9 +46,9 @@
 // Workers of one build are ranked in the same order, and claims by their priority. But a poller goes before an attempt if
 // it is the backlog's turn (isTurnOfBacklog).
 //
-// The last two get nothing while the limit is paused (package limits) or Redis is unavailable, and polls release their
-// permits then. Polls also release their permits when an override lowers the concurrency. After an outage, the permits
-// of running activities are checked first, because Redis may have returned without them.
+// Waiting attempts and pollers get no permit while the limit is paused (package limits) or Redis is unavailable, and
+// polls release their permits then. Polls also release their permits when an override lowers the concurrency. After an
+// outage, the permits of running activities are checked first, because Redis may have returned without them.
 //
 // # Not for
 //

@@ -36,7 +36,8 @@ func newMetrics(all *telemetry.Metrics, queue string) metrics {
 	return m
 }
 
-// observe counts the time since the last call for the state that the limit had then.
+// observe sets the gauges from the limit's state. If the limit was stopped at the previous call, by its budget, a
+// backoff or an operator, observe also adds the time since that call to the paused seconds for that reason.
 func (m *metrics) observe(state limits.State) {
 	now := time.Now()
 	if paused, counts := m.paused[m.reason]; counts {

@@ -42,40 +42,42 @@ type Pool struct {
 	inner worker.SlotSupplier
 	build uint16 // a hash of the build id; 0 without Worker Versioning
 
-	review   chan struct{} // has one element if the supplier has to look at the pool again
+	review   chan struct{} // wakes the supplier goroutine after the pool has changed
 	stopping chan struct{} // is closed when the worker may not poll any more
 	closing  chan struct{}
-	tasks    sync.WaitGroup // the supplier, and releases in Redis
+	tasks    sync.WaitGroup // the supplier goroutine, and the goroutines that release permits in Redis
 
 	longestWait atomic.Int64 // see LongestWait
 
 	mu         sync.Mutex
 	res        *Resources // nil before Start
 	metrics    metrics
-	slots      []*slot              // that the SDK has for a poll, or for a task whose permit is unclaimed; oldest first
-	pollers    []chan *slot         // wait in ReserveSlot
-	claims     []*claim             // wait in Claim, in their order
+	slots      []*slot              // the slots of open polls, and of tasks that have not claimed a permit yet; oldest first
+	pollers    []chan *slot         // one channel for each call that waits in ReserveSlot
+	claims     []*claim             // the attempts that wait in Claim, by priority and then by age
 	claimed    chan struct{}        // is closed and replaced when a claim starts to wait
-	running    map[*Permit]struct{} // claimed and not released
+	running    map[*Permit]struct{} // the permits that attempts have claimed and not yet released
 	usual      usage
 	isStopping bool
 	closed     bool
 
 	expectsBacklog bool // tasks probably wait in Temporal, so an open poll keeps its permit
-	mustRegister   bool // see UseVersioning
+	mustRegister   bool // the worker must poll even without a permit; see UseVersioning
 	hasGroups      bool // see NotePollerGroups
 	lastPriority   int  // the priority of the last task that arrived; the backlog's next task probably has the same
 
-	lastSlowGrant time.Time // when Redis last granted a permit that the worker had requested for scarceAfter
-	lastWaiter    time.Time // Task.Arrived of the last task that got a permit back; zero if the worker has polled since
-	crowd         crowd
+	lastSlowGrant time.Time // when the worker last got a permit after waiting scarceAfter or longer
+	// lastWaiter identifies, by its Task.Arrived, the last task that has released a permit and then got another. It is
+	// zero if the worker has opened a poll since then.
+	lastWaiter time.Time
+	crowd      crowd
 }
 
 // Task is what a Pool has to know about an attempt.
 type Task struct {
-	Priority  int       // lower comes first
-	Scheduled time.Time // on this machine's clock
-	Arrived   time.Time // in this worker
+	Priority  int       // a lower number is served first
+	Scheduled time.Time // when the task was scheduled, on this machine's clock
+	Arrived   time.Time // when the task arrived in this worker
 	HadPermit bool      // the attempt has released a permit, and claims another
 }
 
@@ -89,8 +91,8 @@ func (c *claim) compare(other *claim) int {
 	return cmp.Or(cmp.Compare(c.Priority, other.Priority), c.Scheduled.Compare(other.Scheduled))
 }
 
-// briefWait is how long after its arrival a task that has waited for a lock or limit still gets a permit ahead of the
-// backlog.
+// briefWait separates brief waits for a lock or limit from long ones. A task that arrived less than this long ago gets
+// its permit back before any poll gets one.
 const briefWait = time.Second
 
 // competesWithBacklog reports whether the task shares the permits and the token budget with polls, instead of going
@@ -101,8 +103,8 @@ func (t Task) competesWithBacklog() bool {
 	return t.HadPermit && time.Since(t.Arrived) > briefWait && t.Priority > highestPriority
 }
 
-// New returns the Pool of a task queue whose limit in the code is base, with a Concurrency of at least 1. inner
-// supplies the worker's own slots. The worker does not poll before Start.
+// New returns the Pool of a task queue. base is the limit that the code configures, and its Concurrency must be at
+// least 1. inner supplies the worker's own slots. The worker does not poll before Start.
 func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
 	return &Pool{
 		id:       limits.ID{Kind: limits.Queue, Name: queue},
@@ -121,8 +123,9 @@ func New(queue string, base limits.Values, inner worker.SlotSupplier) *Pool {
 // UseVersioning tells the Pool that its worker uses Worker Versioning. Call it before Start.
 //
 // The worker then keeps a poll open until it gets its first task, even if the limit is full or paused, or Redis is
-// unavailable: Temporal accepts a build as the current version only after it has polled. And its polls make way only for
-// the claims of its own build, because other builds cannot give its backlog a share of the permits.
+// unavailable: Temporal accepts a build as the current version only after it has polled. Also, the worker's polls yield
+// permits only to waiting attempts of the same build. Workers of other builds do not poll for this build's backlog, so
+// yielding to them could starve that backlog.
 func (p *Pool) UseVersioning(buildID string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -156,8 +159,8 @@ func (p *Pool) TryClaim(task Task) *Permit {
 	return p.tryClaim(task)
 }
 
-// Claim returns a permit, and waits for one behind tasks with a higher priority, and older ones. It returns the error
-// of ctx, or ErrClosed.
+// Claim returns a permit, and waits for one if necessary. Waiting tasks are served by priority, and then oldest first.
+// It returns the error of ctx, or ErrClosed.
 func (p *Pool) Claim(ctx context.Context, task Task) (*Permit, error) {
 	c := &claim{Task: task, granted: make(chan *Permit, 1)}
 	p.mu.Lock()
@@ -193,18 +196,19 @@ func (p *Pool) Claim(ctx context.Context, task Task) (*Permit, error) {
 	return nil, err
 }
 
-// State returns what applies to the limit. Its method Why describes why Claim waits.
+// State returns the current state of the queue limit. State.Why describes why Claim waits.
 func (p *Pool) State() limits.State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.state()
 }
 
-// LongestWait returns for how long the claims of any worker of this build have been without a permit, among those with the
-// priority of this worker's next claim. It is up to a second old, and 0 if that is not known.
+// LongestWait returns the longest time for which any worker of this build has been waiting for a permit for its attempts. Only
+// attempts with the same priority as this worker's next claim count. The result is up to a second old, and 0 if it is unknown.
 func (p *Pool) LongestWait() time.Duration { return time.Duration(p.longestWait.Load()) }
 
-// scarceAfter is the wait for a permit from which permits count as scarce, for as long again.
+// scarceAfter defines when permits are scarce: after a request for a permit has taken at least this long, IsScarce is
+// true for the same length of time.
 const scarceAfter = 2 * time.Second
 
 // IsScarce reports whether the worker has just had to wait long for a permit. An attempt that releases its permit is
@@ -222,7 +226,7 @@ func (p *Pool) IsPaced(task Task) bool {
 	return p.isPaced(task, p.state())
 }
 
-// Backoff lets nothing of the queue start on any worker for d. It does not wait. Before Start it does nothing.
+// Backoff keeps the queue's activities from starting on any worker for d. It does not wait. Before Start it does nothing.
 func (p *Pool) Backoff(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -265,15 +269,16 @@ func (p *Pool) Close(ctx context.Context) error {
 	}
 }
 
-// Permit is the right of one attempt to run. It has no context: losing it cancels nothing.
+// Permit is the right of one attempt to run. Unlike a lease, it has no context: if Redis loses the permit, the attempt
+// keeps running.
 type Permit struct {
 	pool  *Pool
-	lease *locking.Lease // the supplier replaces one that was lost; guarded by the pool's mutex
+	lease *locking.Lease // the supplier replaces the lease if it is lost; guarded by the pool's mutex
 	spent float64        // the tokens that the attempt has spent; guarded by the pool's mutex
 }
 
-// CountStart counts the attempt in the rate of the limit. Call it when the code starts: an attempt may claim several
-// permits while it waits for its locks. A nil Permit does nothing.
+// CountStart counts the attempt in the limit's starts per minute. Call it when the code starts: an attempt may claim
+// several permits while it waits for its locks. A nil Permit does nothing.
 func (permit *Permit) CountStart() {
 	if permit != nil {
 		permit.pool.res.View.Reporter().CountStart(permit.pool.id)
@@ -352,9 +357,9 @@ func (p *Pool) state() limits.State {
 	return state
 }
 
-// isPaced reports whether a task has to wait for the token budget as a poll does. It exempts one waiter after each
-// poll, so that only a series of waiters takes turns with the backlog. That waiter stays exempt if it has to release
-// its permit again.
+// isPaced reports whether a task has to wait for the token budget as a poll does. That applies only to tasks that claim
+// a permit again after a wait for a lock or limit. The first such task after each poll is exempt, so that only a series
+// of them has to take turns with the backlog. The task stays exempt if it has to release its permit again.
 func (p *Pool) isPaced(task Task, state limits.State) bool {
 	isExempt := p.lastWaiter.IsZero() || p.lastWaiter.Equal(task.Arrived) || !task.competesWithBacklog()
 	return state.Paced && !isExempt
@@ -379,7 +384,8 @@ func (p *Pool) tryClaim(task Task) *Permit {
 }
 
 func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
-	// The expected tokens are an average for each permit, and the task has announced them only for its first permit.
+	// Announce the expected tokens again for a task that gets a further permit. The estimate is an average per permit,
+	// not per task, and so far it was announced only for the task's first permit.
 	if task.HadPermit {
 		p.expectTask()
 		p.lastWaiter = task.Arrived
@@ -391,8 +397,8 @@ func (p *Pool) newPermit(lease *locking.Lease, task Task) *Permit {
 	return permit
 }
 
-// release releases a lease in the background, after the tokens and backoffs that its next holder has to know. Package
-// locking retries what Redis does not confirm.
+// release releases a lease in the background. It first sends this process's spent tokens and backoffs to Redis, so that
+// the permit's next holder sees them. Package locking retries a release that Redis does not confirm.
 func (p *Pool) release(lease *locking.Lease) { p.releaseAfter(func() {}, lease) }
 
 // untilNextClaim returns a function that waits for the next claim in this worker, for at most handOverTime.
@@ -412,14 +418,14 @@ func (p *Pool) releaseAfter(wait func(), lease *locking.Lease) {
 		p.res.View.Flush(context.Background(), p.id)
 		_ = lease.Release(context.Background())
 	}
-	if p.closed { // Close may be waiting for the tasks already
+	if p.closed { // Close may already be in p.tasks.Wait, so do not add to the WaitGroup
 		go release()
 		return
 	}
 	p.tasks.Go(release)
 }
 
-// remove reports whether the list had the element.
+// remove deletes an element from a list, and reports whether the list had it.
 func remove[T comparable](list *[]T, element T) bool {
 	i := slices.Index(*list, element)
 	if i >= 0 {

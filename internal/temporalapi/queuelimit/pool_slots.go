@@ -12,14 +12,15 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// idleAfter is how long a poll keeps its permit without a task, and a task its slot without an attempt that claims it.
+// idleAfter is how long a permit may stay unused before it is released: while its poll gets no task, or while no
+// attempt claims it for the task that has arrived.
 const idleAfter = time.Second
 
 // slot is a slot that the SDK has reserved. The pool's mutex guards it.
 type slot struct {
 	inner     *worker.SlotPermit
-	lease     *locking.Lease // nil if it never had one, and once it was claimed or released
-	grantedOf int            // the concurrency under which Redis granted the lease; 0 if it never had one
+	lease     *locking.Lease // the slot's permit; nil if the slot never had one, or it was claimed or released
+	grantedOf int            // the limit's concurrency when Redis granted the lease; 0 if the slot never had a lease
 	opened    time.Time
 	hasTask   bool
 	isIdle    bool // its poll has had no task for idleAfter
@@ -34,12 +35,12 @@ func (s *slot) takeLease() *locking.Lease {
 
 var _ worker.SlotSupplier = (*Pool)(nil)
 
-// ReserveSlot implements worker.SlotSupplier. It fails only with the inner supplier or with ctx: the SDK's
-// pollers take other errors badly.
+// ReserveSlot implements worker.SlotSupplier. It returns only errors of the inner supplier or of ctx, because the SDK's
+// pollers do not handle other errors well.
 func (p *Pool) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo) (*worker.SlotPermit, error) {
 	inner, err := p.inner.ReserveSlot(ctx, info)
 	if err != nil || inner == nil {
-		return nil, err // the SDK reports a nil permit
+		return nil, err // pass a nil permit on, so that the SDK reports it
 	}
 	granted := make(chan *slot, 1)
 	p.mu.Lock()
@@ -51,7 +52,7 @@ func (p *Pool) ReserveSlot(ctx context.Context, info worker.SlotReservationInfo)
 	case s := <-granted:
 		s.inner = inner
 		return &worker.SlotPermit{UserData: s}, nil
-	case <-p.stopping: // a stopping worker would wait for this slot, although no poll uses it
+	case <-p.stopping: // release the inner slot now, or the stopping worker would wait for it
 	case <-ctx.Done():
 	}
 
@@ -158,7 +159,8 @@ func (p *Pool) releaseUnclaimed(match func(*slot) bool) {
 	}
 }
 
-// endSlot forgets a slot that is neither an open poll nor a task without an attempt any more.
+// endSlot stops tracking a slot, and releases its permit if it still has one. It is called once neither a poll nor a
+// newly arrived task needs the slot's permit.
 func (p *Pool) endSlot(s *slot) {
 	s.idle.Stop()
 	p.releaseLeaseOf(s)
@@ -173,13 +175,14 @@ func (p *Pool) mayPoll(state limits.State) bool {
 	return isWanted && p.hasPoller() && state.Reason == limits.Open && !state.Paced
 }
 
-// mayPollToRegister reports whether a poller waits, and may open a poll whatever the limit allows, also in an outage.
+// mayPollToRegister reports whether a waiting poller may poll without a permit, even in an outage, so that Temporal
+// learns of the worker's build. See UseVersioning.
 func (p *Pool) mayPollToRegister() bool { return p.mustRegister && p.lacksPoll() && p.hasPoller() }
 
 func (p *Pool) hasPoller() bool { return len(p.pollers) > 0 && !p.isStopping }
 
-// lacksPoll reports whether the worker needs a poll to get the next task, without a backlog. One is enough. With poller
-// groups each group needs one, and they open one after the other while all are idle.
+// lacksPoll reports whether the worker needs to open a poll even if there is no backlog. Usually one open poll is
+// enough. With poller groups, each group needs its own, so the worker opens another whenever all open polls are idle.
 func (p *Pool) lacksPoll() bool {
 	return !slices.ContainsFunc(p.slots, func(s *slot) bool { return s.hasTask || !s.isIdle || !p.hasGroups })
 }

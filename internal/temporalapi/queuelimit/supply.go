@@ -27,22 +27,22 @@ const (
 // supplier acquires the permits of a Pool, and hands them out. Only the goroutine of run uses its fields.
 type supplier struct {
 	*Pool
-	pending *request // nil: none
+	pending *request // the request for a permit that is in flight, or nil
 	unsure  bool     // there was an outage, so Redis may have lost the permits of running activities
-	failing bool     // the last request failed for another reason, which is logged
-	passes  int      // the permits that polls have got instead of a waiter, since a claim last got one
+	failing bool     // an unexpected error was logged, and no request has succeeded since
+	passes  int      // how many permits have gone to polls ahead of a waiting claim since a claim last got one
 }
 
-// request is an attempt to get one permit.
+// request is one background call of Acquire for a permit.
 type request struct {
 	began    time.Time
-	limit    limits.State // when it began
+	limit    limits.State // the state of the limit when the request started
 	urgency  urgency.Level
 	cancel   context.CancelFunc
-	canceled bool // because of an outage, or a change of the limit
+	canceled bool // the request was canceled because of an outage, or a change of the limit
 
 	done         chan struct{}
-	hasUnchecked bool // it has not found out whether Redis still has the permits of the running activities
+	hasUnchecked bool // the request failed to check whether Redis still has the permits of the running activities
 	lease        *locking.Lease
 	err          error
 }
@@ -73,8 +73,8 @@ func (s *supplier) run() {
 	}
 }
 
-// endOfDebt returns a channel that receives exactly when the budget is out of debt, if a claim goes before the crowd. It is
-// nil otherwise.
+// endOfDebt returns a channel that receives at the moment when the token debt is paid off. It returns nil unless the
+// budget is in debt and one of this worker's claims should start before the tasks that have waited long (see crowd).
 //
 // Workers notice the end of a debt at slightly different times, and the first start usually causes the next debt. So
 // without this timer, the waiters of other workers would overtake that claim again and again. Other claims stay spread
@@ -118,13 +118,13 @@ func (s *supplier) adjust() limits.State {
 	return state
 }
 
-// The ranks of a worker among all that wait for a permit, from the lowest.
+// The ranks decide which of the workers that wait for a permit gets it first. They are listed from lowest to highest.
 const (
 	rankOfPoll = urgency.Default
 	// noRank is the rank of a worker whose idle poll has just got a task. That worker neither makes way for others nor
 	// goes before their polls. Otherwise the first worker that a burst reaches would take all of it.
 	noRank        = rankOfPoll + 1
-	rankOfClaim   = noRank + 3 // priorities add -2 to 2
+	rankOfClaim   = noRank + 3 // the task's priority adds between -2 and 2 to this rank
 	rankOfRunning = rankOfClaim + 3
 )
 
@@ -154,7 +154,8 @@ func (s *supplier) contextOf(rank urgency.Level) context.Context {
 	return urgency.NewContext(context.Background(), waiter)
 }
 
-// needsPermit reports whether anybody would get a permit now. The caller holds the mutex.
+// needsPermit reports whether a waiting attempt, a poller or a running activity of this worker may need a permit now.
+// The caller holds the mutex.
 func (s *supplier) needsPermit(state limits.State) bool {
 	if s.nextClaim(state) != nil || s.mayPoll(state) {
 		return true
@@ -216,8 +217,8 @@ func (s *supplier) beginRequest(state limits.State) {
 	}()
 }
 
-// renewAll ends the leases that Redis no longer has. It fails if it cannot find out whether Redis has one of the
-// leases.
+// renewAll renews the leases, which marks a lease as lost if Redis no longer has it. It fails if it cannot find out
+// whether Redis has one of the leases.
 func renewAll(ctx context.Context, leases []*locking.Lease) error {
 	errs := make([]error, len(leases))
 	var all sync.WaitGroup
@@ -277,11 +278,10 @@ func (s *supplier) finishRequest() {
 
 // isTurnOfBacklog reports whether a poll gets the permit of r before the next claim.
 //
-// The backlog gets a fixed set of permits (see isBacklogPermit), and all permits while it seems to have a higher
-// priority. Taking turns at each grant would instead give nearly all the time to the side with the longer activities.
-// But the other permits may be held for hours, or there may be none, so a worker passes over its claims only as often
-// in a row as the limit has permits. A worker with an open poll passes over nobody: if there were a backlog, that poll
-// would have a task.
+// The backlog gets a fixed set of permits (see isBacklogPermit), and all permits while it seems to have a higher priority.
+// Taking turns at each grant would instead give nearly all the time to the side with the longer activities. But the other
+// permits may be held for hours, or there may be none, so with a limit of n, a worker prefers a poll to its claims at most n
+// times in a row. A worker with an open poll always prefers its claims: if there were a backlog, that poll would have a task.
 //
 // The caller holds the mutex.
 func (s *supplier) isTurnOfBacklog(r *request, next *claim) bool {
@@ -289,15 +289,15 @@ func (s *supplier) isTurnOfBacklog(r *request, next *claim) bool {
 	return next.competesWithBacklog() && isForBacklog && s.lacksPoll() && s.passes < r.limit.Concurrency
 }
 
-// isBacklogPermit reports whether a permit goes to the backlog first. These are the permits 1, 3, 5 and 7 of every
-// seven. An urgent task in the backlog waits for one of those. With exactly half of 10 permits and calls of 6 s, it
-// would wait 0.6 s longer than if no task waited in a worker.
+// isBacklogPermit reports whether a permit goes to the backlog first. These are the permits 1, 3, 5 and 7 of every seven. An
+// urgent task in the backlog waits for one of those. The share is more than half to keep that wait short: with exactly half of
+// 10 permits and calls of 6 s, the task would wait 0.6 s longer than if no task waited in a worker.
 func isBacklogPermit(number int) bool { return (number-1)%7%2 == 0 }
 
-// openPoll lets the first poller poll. The poll keeps the permit for the given time without a task. The caller holds the
-// mutex.
+// openPoll lets the first waiting poller open a poll with the permit of r. The poll releases the permit if it gets no
+// task within keepFor. The caller holds the mutex.
 func (s *supplier) openPoll(r *request, keepFor time.Duration) {
-	if !s.expectsBacklog { // the next task may go to any worker
+	if !s.expectsBacklog { // poll without the permit, because the next task may go to another worker
 		takeFirst(&s.pollers) <- s.newSlot(nil, 0)
 		s.release(r.lease)
 		return
@@ -329,6 +329,6 @@ func (s *supplier) abandonRequest() {
 	r.cancel()
 	<-r.done
 	if r.err == nil {
-		_ = r.lease.Release(context.Background()) // package locking retries what Redis does not confirm
+		_ = r.lease.Release(context.Background()) // package locking retries a release that Redis does not confirm
 	}
 }

@@ -3,7 +3,7 @@ package queuelimit
 import "github.com/compozy/temporal-redis/internal/limits"
 
 const (
-	// usageMemory is about how many activities the mean of their tokens covers.
+	// usageMemory is roughly the number of recent activities that the moving mean of spent tokens covers.
 	usageMemory = 16
 	// expectedShare is the part of that mean that a task is expected to spend. It errs on the low side: a debt corrects
 	// an estimate that is too low, but one that is too high leaves the budget unused.

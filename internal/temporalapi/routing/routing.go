@@ -1,4 +1,4 @@
-// Package routing makes requests possible about a workflow or task queue whose name is not printable ASCII. The SDK
+// Package routing lets a client send requests about a workflow or task queue whose name is not printable ASCII. The SDK
 // copies that name into a header for proxies, and gRPC does not send a request with such a header.
 package routing
 

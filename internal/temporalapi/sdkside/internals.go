@@ -8,7 +8,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// lookup notes the key that the SDK looks up in a context.
+// lookup is a context that records the last key passed to Value. It reveals the SDK's unexported context keys.
 type lookup struct {
 	workflow.Context
 	key any
@@ -19,8 +19,8 @@ func (l *lookup) Value(key any) any {
 	return l.Context.Value(key)
 }
 
-// Direct returns the SDK's end of the chain, whose calls no interceptor sees, or nil if it is not found. ctx is the
-// context that InterceptWorkflow got.
+// Direct returns the SDK's own implementation at the end of the outbound interceptor chain, or nil if it is not found.
+// Calls on the result bypass all interceptors. ctx is the context that InterceptWorkflow got.
 func Direct(ctx workflow.Context) Outbound {
 	seen := &lookup{Context: ctx}
 	workflow.GetInfo(seen)
@@ -44,7 +44,7 @@ type Future interface {
 	GetValueAndError() (any, error)
 }
 
-// Unwrap returns f if it is the SDK's, else the SDK's future that it embeds, else nil.
+// Unwrap returns the SDK's future behind f: either f itself, or a future that f embeds. It returns nil if there is none.
 //
 //workflowcheck:ignore
 func Unwrap(f workflow.Future) Future {
@@ -81,8 +81,8 @@ func NewFutureLike(ctx workflow.Context, ofActivity workflow.Future) (workflow.F
 	return future, settable
 }
 
-// CancelSource returns the ancestor whose cancellation ctx only passes on, or ctx. Its Err does not walk through the
-// values in between, and so is several times faster.
+// CancelSource returns the most distant ancestor of ctx that has the same Done channel, or ctx itself if there is none.
+// Calling Err on that ancestor is several times faster, because it skips the value contexts in between.
 //
 //workflowcheck:ignore
 func CancelSource(ctx workflow.Context) workflow.Context {
@@ -111,6 +111,6 @@ func field(v reflect.Value, name string) reflect.Value {
 	if !ok {
 		return reflect.Value{}
 	}
-	value, _ := v.FieldByIndexErr(found.Index) // zero behind a nil pointer
+	value, _ := v.FieldByIndexErr(found.Index) // returns the zero Value if an embedded pointer is nil
 	return value
 }

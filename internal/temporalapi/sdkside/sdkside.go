@@ -1,7 +1,7 @@
 // Package sdkside gets the plugin past a program's own interceptors, to the SDK.
 //
-// The plugin's interceptor comes last, so the calls of a workflow reach it first. First reserves a second position
-// for it, which they reach last:
+// The plugin's interceptor is the last in the list, so it is the first to see a workflow's outbound calls. The
+// interceptor [First] reserves a second position for the plugin, which sees those calls last:
 //
 //	workflow code -> the plugin -> the worker's interceptors -> the client's interceptors -> First -> the SDK
 //
@@ -18,11 +18,11 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// Outbound serves the calls of a workflow.
+// Outbound is an interceptor of the calls that workflow code makes to the SDK.
 type Outbound = interceptor.WorkflowOutboundInterceptor
 
-// First belongs at the front of the interceptors of a client, worker or replayer. It does nothing by itself, and of
-// several in one chain only the first counts.
+// First reserves the position next to the SDK for Insert. Put it at the front of the interceptors of a client, worker
+// or replayer. It does nothing by itself. If a chain has it several times, only the first occurrence counts.
 var First interceptor.Interceptor = new(first)
 
 type first struct{ interceptor.InterceptorBase }
@@ -36,8 +36,8 @@ type inbound struct {
 	run *workflow.Info
 }
 
-// positions passes the position that First has reserved to Insert, by *workflow.Info, while the run's interceptors are
-// in Init. It is global because Init gets no context.
+// positions maps a run's *workflow.Info to the position that First has reserved, so that Insert can find it. An entry
+// exists only while the run's interceptors are in Init. The map is global because Init gets no context.
 var positions sync.Map
 
 type position = interceptor.WorkflowOutboundInterceptorBase

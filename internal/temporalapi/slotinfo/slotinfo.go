@@ -17,7 +17,7 @@ const (
 	Unused
 )
 
-// Reporter is the part that all of the SDK's arguments to a supplier have.
+// Reporter has the methods that are common to all arguments that the SDK passes to a slot supplier.
 type Reporter interface {
 	Logger() log.Logger
 	MetricsHandler() client.MetricsHandler
@@ -28,7 +28,7 @@ func New(r Reporter, slot *worker.SlotPermit, reason Reason) worker.SlotReleaseI
 	return newInfo(worker.SlotReleaseInfo.Reason, r, slot, reason)
 }
 
-// newInfo infers the SDK's type of the reason from its first argument.
+// newInfo creates an info. Its first argument only lets the compiler infer R, the SDK's unexported type for the reason.
 func newInfo[R ~int](_ func(worker.SlotReleaseInfo) R, r Reporter, slot *worker.SlotPermit, reason Reason) info[R] {
 	return info[R]{Reporter: r, slot: slot, reason: R(reason)}
 }

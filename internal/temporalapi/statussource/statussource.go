@@ -24,16 +24,16 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// Conventions say how to read what the plugin's interceptors leave in Temporal.
+// Conventions say how to interpret the headers and failures that the plugin's interceptors write to Temporal.
 type Conventions struct {
-	// TaskOf returns the task and the number of the call of a scheduled activity, and whether the
-	// plugin publishes its status.
+	// TaskOf returns the task name and the call number of a scheduled activity, and whether the plugin publishes the
+	// activity's status.
 	TaskOf func(header *commonpb.Header, activityType string) (task string, call int64, published bool)
 	// NeedsRedis reports whether an activity surely waits while Redis is unavailable.
 	NeedsRedis func(header *commonpb.Header) bool
 	// LongestWait is how long an attempt waits for Redis before it ends.
 	LongestWait time.Duration
-	// Waits says why a task waits after an attempt that was requeued, by the type of its ApplicationError.
+	// Waits maps the ApplicationError type of a requeued attempt to the status and reason that its task then has.
 	Waits map[string]Wait
 	// TimeoutErrors are the types of ApplicationErrors that stand for a timeout.
 	TimeoutErrors []string
@@ -45,7 +45,7 @@ type Wait struct {
 	Reason string
 }
 
-// maxHistory is the number of events up to which a history is read.
+// maxHistory is the length, in events, of the longest history that a Source reads in full.
 const maxHistory = 10_000
 
 // Source queries one Temporal namespace. It is safe for concurrent use.
@@ -112,7 +112,8 @@ func (s *Source) Run(ctx context.Context, workflowID string) (notifier.Event, er
 	return s.runOf(ctx, described)
 }
 
-// QueueWithoutWorker returns a task queue for which the newest run of a workflow id waits and which no worker polls, or "".
+// QueueWithoutWorker checks the task queues in which tasks of a workflow's newest run are waiting. It returns the first
+// queue that no worker polls, or "" if there is none.
 func (s *Source) QueueWithoutWorker(ctx context.Context, workflowID string) (string, error) {
 	described, err := s.describe(routing.WithName(ctx, workflowID), workflowID)
 	if described == nil {

@@ -76,7 +76,7 @@ func (ts *tasks) addScheduled(ev *historypb.HistoryEvent) {
 	ts.byScheduled[ev.GetEventId()] = t
 }
 
-// end sets the state after a task's end, like the workflow's own event about it, which has no attempt.
+// end gives a task its final status. It clears Attempt, to match the event that the workflow publishes when a task ends.
 func (t *task) end(status notifier.Status, why string, at time.Time) {
 	t.Status, t.Reason, t.Time = status, why, at
 	t.Final = true
@@ -86,7 +86,7 @@ func (t *task) end(status notifier.Status, why string, at time.Time) {
 // addPending adds the state of an activity that has not ended, as the server describes it. It returns the activity's
 // task, or nil if it has none.
 func (ts *tasks) addPending(activity *workflowpb.PendingActivityInfo) *task {
-	// A task that has ended may have had the same id.
+	// Skip the tasks that have ended, because a workflow can reuse an activity id.
 	i := slices.IndexFunc(ts.all, func(t *task) bool { return t.ActivityID == activity.GetActivityId() && !t.Final })
 	if i < 0 { // it publishes no status, or was scheduled after the history was read
 		return nil
@@ -96,7 +96,8 @@ func (ts *tasks) addPending(activity *workflowpb.PendingActivityInfo) *task {
 	for _, at := range []*timestamppb.Timestamp{
 		activity.GetScheduledTime(), activity.GetLastStartedTime(), activity.GetLastHeartbeatTime(), activity.GetLastAttemptCompleteTime(),
 	} {
-		if at != nil && at.AsTime().After(t.Time) && at.AsTime().Before(time.Now()) { // a retry is scheduled for the future
+		// The comparison with the current time skips the scheduled time of a retry that is not due yet.
+		if at != nil && at.AsTime().After(t.Time) && at.AsTime().Before(time.Now()) {
 			t.Time = at.AsTime()
 		}
 	}
@@ -116,8 +117,8 @@ func (ts *tasks) addPending(activity *workflowpb.PendingActivityInfo) *task {
 	return t
 }
 
-// waitsForRedis reports whether an attempt that has started waits for Redis, which the server does not
-// know. It does if the previous attempt or this process found Redis unavailable.
+// waitsForRedis guesses whether a started attempt is waiting for Redis, since Temporal does not know that. It assumes
+// so if the previous attempt or this process has found Redis unavailable.
 func (ts *tasks) waitsForRedis(t *task, activity *workflowpb.PendingActivityInfo) bool {
 	began := activity.GetLastStartedTime().AsTime()
 	if time.Since(began) >= ts.LongestWait {
@@ -136,8 +137,8 @@ func (ts *tasks) setBeforeAttempt(t *task, activity *workflowpb.PendingActivityI
 	backsOff := activity.GetNextAttemptScheduleTime() != nil
 	switch {
 	case t.Attempt <= 1:
-		t.Status, t.Attempt = notifier.StatusPending, 0 // as the workflow publishes it
-	case !last.Failure(): // it was requeued
+		t.Status, t.Attempt = notifier.StatusPending, 0 // the workflow's own PENDING event has no attempt either
+	case !last.Failure(): // the last attempt was requeued
 		t.Status, t.Reason = last, why
 		t.Attempt--
 	case backsOff:

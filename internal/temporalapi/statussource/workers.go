@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// unservedAfter is how long a task has waited before the server is queried for the pollers of its queue.
+	// unservedAfter is how long a task has to wait before the Source checks whether any worker polls its task queue.
 	unservedAfter = 2 * time.Second
-	// pollLasts is longer than one poll of a worker, a minute. The server lists a poller for five minutes.
+	// pollLasts is how long after its last poll a worker still counts as polling. It is a little longer than one long
+	// poll, which takes a minute. Being listed is not enough, because the server lists a poller for five minutes.
 	pollLasts = 70 * time.Second
 	// pollersTTL is how long the pollers of a task queue are cached. Many workflows share a queue.
 	pollersTTL = 5 * time.Second
 )
 
-// taskQueue is one kind of tasks of a task queue.
+// taskQueue identifies a task queue by its name and its type, workflow or activity.
 type taskQueue struct {
 	name string
 	kind enumspb.TaskQueueType
@@ -66,7 +67,7 @@ type pollers struct {
 	client client.Client
 
 	mu       sync.Mutex
-	byQueue  map[string]lastPolls // a nil value if the server did not list them
+	byQueue  map[string]lastPolls // the value is nil if the server did not list the queue's pollers
 	cachedAt time.Time
 }
 
@@ -79,8 +80,8 @@ func (l lastPolls) add(worker string, at time.Time) {
 	}
 }
 
-// lostWorker reports whether the worker of a started attempt has neither polled nor sent a heartbeat for pollLasts, and
-// returns the last sign of it. Temporal itself notices a worker that has stopped only when the attempt times out.
+// lostWorker reports whether the worker of a started attempt has neither polled nor sent a heartbeat for pollLasts, and returns
+// when the worker was last seen. Temporal itself notices a worker that has stopped only when the attempt times out.
 func (p *pollers) lostWorker(ctx context.Context, queue string, activity *workflowpb.PendingActivityInfo) (lastSeen time.Time, lost bool) {
 	worker := activity.GetLastWorkerIdentity()
 	signs := lastPolls{}

@@ -8,14 +8,15 @@ import (
 	"strings"
 )
 
-// lister collects the features of a module.
+// lister collects the features of a module's API: one line for each exported name, field, method or other property that
+// programs can rely on.
 type lister struct {
 	module string
 	seen   map[*types.TypeName]bool
 	lines  []string
 }
 
-// features returns the sorted lines of a module's public packages.
+// features returns the sorted lines that describe the API of a module's public packages.
 func features(module string, public []*types.Package) []string {
 	l := &lister{module: module, seen: make(map[*types.TypeName]bool)}
 	for _, p := range public {
@@ -36,7 +37,7 @@ func (l *lister) object(o types.Object) {
 	switch o := o.(type) {
 	case *types.Const:
 		l.add(name, "const", l.text(o.Type()))
-		if o.Name() != "Version" { // each release changes it
+		if o.Name() != "Version" { // omit the value of Version, which changes with each release
 			l.add(name, "=", o.Val().ExactString())
 		}
 	case *types.Var:
@@ -51,19 +52,20 @@ func (l *lister) object(o types.Object) {
 }
 
 func (l *lister) nameOf(o types.Object) string {
-	if o.Pkg() == nil { // such as error
+	if o.Pkg() == nil { // a predeclared name, such as error
 		return o.Name()
 	}
 	path := strings.TrimPrefix(strings.TrimPrefix(o.Pkg().Path(), l.module), "/")
 	return cmp.Or(path, o.Pkg().Name()) + "." + o.Name()
 }
 
-// owns reports whether an object is the module's. What an embedded type of a dependency has depends on its version.
+// owns reports whether the module declares an object. Fields and methods that are promoted from a dependency's type are
+// not listed, because they vary with the dependency's version.
 func (l *lister) owns(o types.Object) bool {
 	return o.Pkg() != nil && strings.HasPrefix(o.Pkg().Path(), l.module)
 }
 
-// named lists what programs can do with a type of the module.
+// named adds the lines for a named type of the module: its underlying type, fields and methods, and whether it is comparable.
 func (l *lister) named(t *types.Named) {
 	o := t.Obj()
 	if !l.owns(o) || l.seen[o] {
@@ -79,7 +81,9 @@ func (l *lister) named(t *types.Named) {
 		l.add(name, "struct")
 		l.fields(name, underlying)
 	case *types.Interface:
-		l.add(name, l.text(underlying)) // one line, since a new method breaks the implementations
+		// List all methods on one line, so that adding a method counts as incompatible: it breaks the interface's
+		// implementations.
+		l.add(name, l.text(underlying))
 		return
 	default:
 		l.add(name, l.text(underlying))
@@ -104,7 +108,7 @@ func (l *lister) fields(name string, s *types.Struct) {
 	}
 }
 
-// text writes a type without the names of parameters, and lists the named types in it.
+// text formats a type without the names of parameters. It also adds the lines for each named type that the type refers to.
 func (l *lister) text(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:

@@ -1,7 +1,7 @@
 // Command apilist prints the exported API of the module in the working directory, a feature on each line. A later
 // version is compatible if it still has all lines. Internal types count if a program can reach them, as through an alias.
 //
-// It reads what the compiler has written, so it takes a moment if the packages are built.
+// It reads the compiler's export data, so it is fast if the packages are already built.
 package main
 
 import (
@@ -27,7 +27,7 @@ func main() {
 	}
 }
 
-// hidden matches the packages that nobody imports.
+// hidden matches the packages that are not part of the public API.
 var hidden = regexp.MustCompile(`/(internal|cmd|examples)(/|$)`)
 
 // load returns the path of the module, and its public packages.

@@ -23,7 +23,7 @@ const (
 func build(ctx context.Context, dir, program string, progress io.Writer) error {
 	list := exec.CommandContext(ctx, "go", "list", "-mod=readonly", "-trimpath", "-deps", "-f", "{{if .Stale}}{{.ImportPath}}{{end}}", cliPackage)
 	list.Dir = dir
-	list.Stderr = progress // it downloads the modules, and names each
+	list.Stderr = progress // go list prints each module that it downloads
 	stale, err := list.Output()
 	if err != nil {
 		return fmt.Errorf("devserver: go list in %s: %w", toolsDir, err)

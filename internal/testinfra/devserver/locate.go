@@ -81,7 +81,8 @@ func environ() []string {
 	return append(procs.Environ("TEMPORAL_", "HOME=", "XDG_CONFIG_HOME="), "HOME="+os.TempDir(), "XDG_CONFIG_HOME="+os.TempDir())
 }
 
-// downloadTimeout is short, since networks without that host may never respond.
+// downloadTimeout limits the download of the CLI. It is short, because a network that blocks the download host may
+// never respond.
 const downloadTimeout = 20 * time.Second
 
 // Provide puts a Temporal CLI into root/bin unless Locate finds one: with the Temporal SDK's downloader, else from
@@ -128,7 +129,7 @@ func download(ctx context.Context, dir string) (string, error) {
 		err = server.Stop()
 	}
 	if found, _ := filepath.Glob(filepath.Join(dir, "temporal-cli-go-sdk-*")); len(found) == 1 {
-		return found[0], nil // even if the server did not start in time
+		return found[0], nil // the download has succeeded, even if the server did not start in time
 	}
 	return "", err
 }
@@ -136,7 +137,8 @@ func download(ctx context.Context, dir string) (string, error) {
 // installTimeout bounds micromamba, which retries for long if it cannot reach conda-forge.
 const installTimeout = 3 * time.Minute
 
-// installFromCondaForge returns the path of the CLI that micromamba installs below dir. It needs no other file there.
+// installFromCondaForge returns the path of the CLI that micromamba installs below dir. The binary needs no other
+// installed file, so the caller may move it.
 func installFromCondaForge(ctx context.Context, dir string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, installTimeout)
 	defer cancel()

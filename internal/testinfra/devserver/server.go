@@ -45,9 +45,9 @@ type Server struct {
 	stop   sync.Once
 }
 
-// Start runs a server with the CLI that Locate finds, and returns when its namespace "default" can
-// be used. settings are dynamic configuration values by name, as JSON. ctx limits only the start.
-// The options change the SDK's, for example the port.
+// Start runs a server with the CLI that Locate finds, and returns when its namespace "default" can be used. settings
+// are dynamic configuration values by name, as JSON. ctx limits only the start. The functions in options may change the
+// SDK's DevServerOptions, for example the port.
 func Start(ctx context.Context, settings map[string]string, options ...func(*testsuite.DevServerOptions)) (*Server, error) {
 	root, err := Root()
 	if err != nil {

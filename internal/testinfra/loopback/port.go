@@ -21,9 +21,8 @@ const (
 
 var (
 	mu sync.Mutex // guards the two below
-	// reserved has an open UDP socket with the same number for each reserved port. The kernel allows
-	// only one process to have it, and closes it when the process ends, even if that is killed. So it
-	// works like a lock file.
+	// reserved has, for each reserved TCP port, an open UDP socket on the same port number. The socket works like a
+	// lock file: only one process can bind it, and the kernel closes it when the process exits or is killed.
 	reserved  = map[int]net.PacketConn{}
 	preferred []int // Port tries these before random ones
 )

@@ -10,7 +10,7 @@ type bucket struct {
 
 	level      float64
 	refilledAt time.Time // zero before the first call
-	offered    float64   // all refills since the first call
+	offered    float64   // the sum of all refills since the first call
 	spilled    float64   // the part of the refills that was lost because the bucket was full
 }
 

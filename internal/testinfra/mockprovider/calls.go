@@ -11,7 +11,7 @@ type Call struct {
 	Prompt     string
 	Tokens     int
 	InFlight   int           // accepted calls without a response at that time, including this one
-	RetryAfter time.Duration // how long it should have waited; 0 if it was accepted
+	RetryAfter time.Duration // the Retry-After of the call's rejection; 0 if the call was accepted
 }
 
 // Calls are calls in the order of their arrival.
