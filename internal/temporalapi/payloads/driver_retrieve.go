@@ -51,7 +51,7 @@ func (d *Driver) retrieve(
 		if conn, _, err = d.connect(ctx); err != nil {
 			return err
 		}
-		once, cancel := whileAvailable(ctx, conn)
+		once, cancel := whileAvailable(ctx, conn, firstReadTimeout(conn))
 		defer cancel()
 		raw, err = d.read(once, claim.ClaimData)
 		mustWait = err != nil && (rediserr.IsTransient(err) || once.Err() != nil)

@@ -52,7 +52,7 @@ func (d *Driver) staysInRequest(call converter.StorageDriverSelectContext, paylo
 		return false
 	}
 	err = d.writeEarly(ctx, conn, namespace, payload)
-	if err == nil || !d.takeInOutage(call.Context, routeOf(call.Context, call.Target), size) {
+	if err == nil || d.heartbeats.overflows(call.Context, size) || !d.takeInOutage(call.Context, routeOf(call.Context, call.Target), size) {
 		return false
 	}
 	d.warnOfFailedWrite(ctx, err)

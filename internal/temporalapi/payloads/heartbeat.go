@@ -3,6 +3,7 @@ package payloads
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.temporal.io/sdk/activity"
@@ -34,7 +35,24 @@ func markLastHeartbeat(ctx context.Context, target converter.StorageDriverTarget
 
 // heartbeatTimes has the time until which each heartbeat in flight may use Redis. It is safe for concurrent use.
 type heartbeatTimes struct {
-	halves sync.Map // maps the Done channel of a heartbeat's context to the deadline that firstHalf has set
+	halves sync.Map // maps the Done channel of a heartbeat's context to its *heartbeat
+}
+
+// heartbeat is the state that all details of one heartbeat share.
+type heartbeat struct {
+	half      time.Time    // when half of the heartbeat's time is over
+	unwritten atomic.Int64 // the bytes of the details that Redis has not stored in the first half
+}
+
+// maxDetailsBytes is Temporal's default limit for all details of one heartbeat.
+const maxDetailsBytes = 2 << 20
+
+// overflows counts a detail that Redis has not stored in the first half, and reports whether its heartbeat has no room for it.
+// The SDK selects a driver for one detail after the other, so even a healthy Redis may not get to all of them in that time.
+func (h *heartbeatTimes) overflows(ctx context.Context, bytes int) bool {
+	found, _ := h.halves.Load(ctx.Done())
+	beat, isKnown := found.(*heartbeat)
+	return isKnown && beat.unwritten.Add(int64(bytes)) > maxDetailsBytes
 }
 
 // firstHalf returns a context that is done when half of a heartbeat's time is over, which leaves the other half for the request
@@ -47,12 +65,12 @@ func (h *heartbeatTimes) firstHalf(ctx context.Context) (_ context.Context, done
 	if !hasDeadline {
 		return ctx, func() {}
 	}
-	found, isKnown := h.halves.LoadOrStore(ctx.Done(), time.Now().Add(time.Until(deadline)/2))
+	found, isKnown := h.halves.LoadOrStore(ctx.Done(), &heartbeat{half: time.Now().Add(time.Until(deadline) / 2)})
 	if !isKnown {
 		context.AfterFunc(ctx, func() { h.halves.Delete(ctx.Done()) })
 	}
-	half, _ := found.(time.Time)
-	within, cancel := context.WithDeadline(context.WithoutCancel(ctx), half)
+	beat, _ := found.(*heartbeat)
+	within, cancel := context.WithDeadline(context.WithoutCancel(ctx), beat.half)
 	endWatch := outage.Begin(ctx) // extends the timeout if the activity's code is still running
 	resume := pauseClocksIfSlow() // extends the timeout if the code has already returned
 	return within, func() {

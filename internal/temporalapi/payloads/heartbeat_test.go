@@ -64,3 +64,25 @@ func TestDetails_of_one_heartbeat_share_half_of_its_time(t *testing.T) {
 		}
 	})
 }
+
+func TestSelectDriver_leaves_no_more_details_in_a_heartbeat_than_Temporal_accepts(t *testing.T) {
+	t.Parallel()
+	d, ctx, details := newPartialOutage(t), OfHeartbeat(testContext(t)), payloadOf(1_100_000)
+	d.reject(details)
+	for i, want := range []bool{true, false} {
+		if stays := d.staysInRequest(converter.StorageDriverSelectContext{Context: ctx}, details); stays != want {
+			t.Errorf("detail %d stays in the request: %t; want %t", i+1, stays, want)
+		}
+	}
+}
+
+func TestStore_gives_a_write_all_of_a_heartbeats_time(t *testing.T) {
+	t.Parallel()
+	d := newDriver(t, redisstate.Options{URL: "redis://" + mini.Start(t).Addr()})
+	deadline, want := lastDeadline(d), time.Now().Add(firstTryTimeout)
+	ctx, cancel := context.WithDeadline(OfHeartbeat(t.Context()), want)
+	defer cancel()
+	if _, err := d.store(ctx, order, payloadOf(10)); err != nil || !deadline.Equal(want) {
+		t.Errorf("got %v, and a deadline that is %v too early", err, want.Sub(*deadline))
+	}
+}

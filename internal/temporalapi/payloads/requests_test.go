@@ -211,3 +211,16 @@ func TestIntercept_forgets_an_unanswered_query(t *testing.T) {
 		}
 	})
 }
+
+func TestIntercept_has_a_task_retried_although_a_query_of_another_run_ends_meanwhile(t *testing.T) {
+	t.Parallel()
+	s, other := newSDK(), ofOrder(&polledTask{Query: new(querypb.WorkflowQuery)})
+	other.TaskToken = []byte("other")
+	s.send(new(workflowservice.PollWorkflowTaskQueueRequest), other, nil)
+	s.poll(withQueries())
+	s.fits(ofQueryResult, 30_000)
+	s.send(&workflowservice.RespondQueryTaskCompletedRequest{TaskToken: other.GetTaskToken()}, nil, nil)
+	if s.send(completion(30_000), nil, errTooLarge); !s.reportTooLarge() {
+		t.Error("the workflow is terminated; want a retry")
+	}
+}

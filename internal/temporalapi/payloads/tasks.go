@@ -46,7 +46,7 @@ type taskState struct {
 // keptPayloads describes the large payloads that the driver has left in the response to a workflow task.
 type keptPayloads struct {
 	run        converter.StorageDriverTargetInfo
-	bytes      int
+	bytes      int // their total size, which may be too high after concurrent queries
 	forQueries int // the part of bytes that is assumed to be query results, which historyBudget does not count
 }
 
@@ -85,7 +85,9 @@ func (w *workflowTasks) end(token string) workflowKey {
 // endQuery forgets a task that has only a query, and the result of that query.
 func (w *workflowTasks) endQuery(token string) {
 	w.update(w.end(token), func(s *taskState) {
-		s.kept.bytes -= s.kept.forQueries
+		if s.withQuery == 0 { // otherwise the results may belong to a concurrent task, which needs the count if it is too large
+			s.kept.bytes -= s.kept.forQueries
+		}
 		s.kept.forQueries = 0
 		if s.kept.bytes == 0 { // otherwise a concurrent task has payloads
 			s.kept = keptPayloads{}

@@ -103,3 +103,24 @@ func TestPayload_that_waits_delays_no_other(t *testing.T) {
 		})
 	}
 }
+
+// lastDeadline records the deadline of the driver's latest read or write.
+func lastDeadline(d *Driver) *time.Time {
+	deadline, connect := new(time.Time), d.options.Connect
+	d.options.Connect = func(ctx context.Context) (*redisstate.Conn, redisstate.Options, error) {
+		*deadline, _ = ctx.Deadline()
+		return connect(ctx)
+	}
+	return deadline
+}
+
+func TestRead_may_take_as_long_as_the_clients_ReadTimeout(t *testing.T) {
+	t.Parallel()
+	for _, scheme := range []string{"redis://", "redis+cluster://"} {
+		d := newDriver(t, redisstate.Options{URL: scheme + mini.Start(t).Addr(), ReadTimeout: 20 * time.Second})
+		deadline, began := lastDeadline(d), time.Now()
+		if storeAndReadBack(t, d, payloadOf(10)); deadline.Sub(began) < 20*time.Second {
+			t.Errorf("%s: the first try has %v; want 20s", scheme, deadline.Sub(began))
+		}
+	}
+}
