@@ -59,6 +59,18 @@ func TestStart_succeeds_in_an_outage_but_the_worker_is_not_ready(t *testing.T) {
 	wantStatus(t, plugin, "/healthz", http.StatusOK)
 }
 
+func TestStart_lets_retries_wait_until_the_first_probe_has_succeeded(t *testing.T) {
+	t.Parallel()
+	plugin := newPlugin(t, optionsFor(mini.Start(t).Addr()))
+	_, err := plugin.Store(t.Context()) // opens the connections
+	testinfra.Must(t, err)
+	if !plugin.IsFailing() {
+		t.Error("Redis counts as healthy before any probe")
+	}
+	startWorker(t, plugin)
+	testinfra.Eventually(t, "Redis counts as healthy", func() bool { return !plugin.IsFailing() })
+}
+
 func TestStart_fails_in_an_outage_with_FailFast(t *testing.T) {
 	t.Parallel()
 	o := optionsFor(closedAddress(t))

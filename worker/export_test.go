@@ -30,3 +30,6 @@ func (p *Plugin) Workers() int {
 
 // GoEnding runs a query for how a workflow ended.
 func (p *Plugin) GoEnding(query func(context.Context)) { workerHost{plugin: p}.GoEnding(query) }
+
+// IsFailing is what decides whether a retry waits for Redis.
+func (p *Plugin) IsFailing() bool { return workerHost{plugin: p}.IsFailing() }
