@@ -49,7 +49,7 @@ func releaseLock(s streams, env lookup) *cobra.Command {
 		Use:     "release NAME",
 		Short:   "Take a lock away from a holder that is stuck",
 		Long:    reflow("Show the holder of a lock, ask for confirmation, and release the lock. "+releaseWarning, helpWidth),
-		Example: "  temporal-redis locks release customer/acme\n  temporal-redis locks release anthropic --permit 3 --yes",
+		Example: "  temporal-redis locks release customer/acme\n  temporal-redis locks release tenant/acme --permit 3 --yes",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.run(cmd.Context(), s, cmd.InOrStdin(), env, args[0])
