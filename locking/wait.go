@@ -21,8 +21,9 @@ const (
 	maxBlock = 800 * time.Millisecond
 	// pollEvery is the average interval of requests while Redis cannot wake a waiter.
 	pollEvery = 100 * time.Millisecond
-	// maxBlockedWaiters limits the waiters of one process that block on a master, since each takes a connection. The
-	// others poll. With a small pool the limit is twice the pool's size, because its Redis may allow few connections.
+	// maxBlockedWaiters limits how many waiters of one process block on a master. Further waiters poll. Each blocked
+	// waiter uses an extra connection outside the client's pool (see waitingClient). A small pool suggests that Redis
+	// allows few connections, so the limit is twice the pool's size if that is lower.
 	maxBlockedWaiters = 64
 	// maxQuickPollers limits how many of the waiters beyond maxBlockedWaiters pause for only pollEvery at a time. The
 	// rest poll every maxBlock.

@@ -23,8 +23,12 @@ type round struct {
 // idlePeriod tracks the longest time in which no request was accepted, within one round (measurement period). A long
 // time suggests an outage.
 type idlePeriod struct {
-	Accepted   float64 `json:"accepted"` // Accepted is roughly the highest count of accepted requests so far.
-	Since      float64 `json:"since"`    // Since is when Accepted last rose, in seconds after round.Began.
+	// Accepted is roughly the highest number of accepted requests that the round has counted so far.
+	Accepted float64 `json:"accepted"`
+	// Since is the start of the current idle period: the time at which the number of accepted requests last rose, in
+	// seconds from the start of the round.
+	Since float64 `json:"since"`
+	// MaxSeconds is the length of the longest idle period so far.
 	MaxSeconds float64 `json:"longest"`
 }
 

@@ -226,9 +226,14 @@ func (t *throttle) slowDown(r result, latest Request) {
 	switch {
 	case r.seconds < minRoundSeconds:
 	case r.accepted < minAcceptedRequests:
-		// Too few requests were accepted to measure a rate, so only set a generous cap. For example, with 1 success in
-		// 4 s, assume 2, or 0.5 a second. If 80 % of requests failed at random, that would take 2.5 requests a second.
-		// The cap is twice as much, 5, and higher if random failures have been measured.
+		// Too few requests were accepted to measure a rate, so only set a generous cap. For example, with 1 success
+		// in 4 s:
+		//
+		//  1. Add one success, because so small a count is imprecise: 2 successes in 4 s are 0.5 a second.
+		//  2. Assume the worst case, in which 80 % of requests fail at random (maxSporadicShare). Only one in five then
+		//     succeeds, so 0.5 successes a second need 2.5 requests a second (atWorst).
+		//  3. Raise that rate in the same way for the measured share of random failures. If that is 0, it stays 2.5.
+		//  4. Double it as a margin. The cap is 5 requests a second.
 		atWorst := rateToSend((r.accepted+1)/r.seconds, maxSporadicShare)
 		t.MaxRate = max(2*rateToSend(atWorst, t.SporadicShare), minRate)
 	case t.Round.IdlePeriod.MaxSeconds > max(r.seconds, 3*minRoundSeconds)/2:

@@ -108,8 +108,12 @@ type SweepState interface {
 	Claim(ctx context.Context, ttl time.Duration) (isTaken bool, result string)
 	// Notes returns the last notes that were passed to Finish.
 	Notes(ctx context.Context) string
-	// Finish stores the notes unless they are empty, and keeps the lease for ttl. It releases the lease instead if result
-	// is empty, or if the notes could not be stored.
+	// Finish ends a check in two steps. First, it stores notes for the next check; empty notes leave the old ones in
+	// place. Second, it stores result in the lease and keeps the lease for ttl, so that other callers of Claim get that
+	// result instead of repeating the check.
+	//
+	// If result is empty or the first step has failed, the second step releases the lease instead, so that another
+	// caller can do the check.
 	Finish(ctx context.Context, notes, result string, ttl time.Duration)
 }
 

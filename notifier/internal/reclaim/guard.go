@@ -30,8 +30,9 @@ var ErrNearlyFull = &rediserr.Error{
 	Err: errors.New("its memory is nearly full, and the rest is kept for locks and configs; temporal-redis doctor shows what takes it"),
 }
 
-// Guard keeps a publisher's events from filling Redis. It owns the reclaimers, and tells the senders when to wait
-// for a round. It is safe for concurrent use.
+// Guard keeps a publisher's events from filling Redis. It runs one reclaimer for each master, which frees memory in
+// cleanup rounds: passes over the stored event logs that compress, shorten or delete them. While a master is nearly
+// full, Guard makes the publisher wait for such a round before it sends more events. It is safe for concurrent use.
 type Guard struct {
 	// Monitor reads the memory of the masters. Stopping it stops the cleanup.
 	Monitor *memory.Monitor
