@@ -72,7 +72,7 @@ func TestManual_tells_how_much_memory_each_thing_takes(t *testing.T) {
 		{"events of a workflow with 1 activity", "events", func() { m.runOrder(order{Activities: 1}) }},
 		{"events of a workflow with 10 activities", "events", func() { m.runOrder(order{Activities: 10}) }},
 		{"events of a workflow with 100 activities", "events", func() { m.runOrder(order{Activities: 100}) }},
-		{"lock that was released", "lock[a-z]*|fence", func() { m.runOrder(order{Activities: 1, Lock: true}) }},
+		{"keys that remain after a lock was released", "lock[a-z]*|fence", func() { m.runOrder(order{Activities: 1, Lock: true}) }},
 		{"payload of 100 KB", "payloads", func() { m.runOrder(order{Activities: 1, ResultBytes: 100_000}) }},
 	} {
 		must(t, m.redis.FlushAll(t.Context()).Err())
