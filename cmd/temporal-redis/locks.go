@@ -34,8 +34,9 @@ func locks(s streams, env lookup) *cobra.Command {
 		Short: "List held locks with their holders and waiters, or release one",
 		Long: "List the locks that activities hold: which task of which workflow holds each, in which process and for " +
 			"how long, when it would expire without renewal (TTL), its fencing token, how many wait for it, and how many lock " +
-			"masters have it. A limit of WithLimit has one row, with its permits in use and its oldest holder; --json lists each permit. " +
-			"A lock of RunLocked or RunLimited has the holder \"workflow\", and no task or TTL. " +
+			"masters have it. A limit of WithLimit or RunLimited has one row, with its permits in use and its oldest holder; " +
+			"--json lists each permit. " +
+			"If a workflow holds the lock or permit, the table shows the holder \"workflow\", and omits the task and the TTL. " +
 			"The list also names lock masters that have restarted and grant no locks yet.\n\n" +
 			"With --temporal, a line below the table explains each probable deadlock of RunLocked and RunLimited, and has the command " +
 			"that ends it. With --json, the holds of one deadlock have the same number in the field \"deadlock\". " +
