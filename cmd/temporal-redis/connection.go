@@ -46,8 +46,8 @@ func (c *connection) flags(f *pflag.FlagSet) {
 		"prefix of the Redis keys, if the workers set one; not Temporal's namespace (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
 	timeoutUsage := "how long to wait for Redis"
 	if c.readsLocks {
-		timeoutUsage = "time limit for the whole command; if you omit the flag, the scan of Redis for a listing may take any time, " +
-			"and only the other steps have a time limit"
+		timeoutUsage = "time limit; a value that you pass covers the whole command, " +
+			"whereas the default covers everything except the scan of Redis for a listing, which may then take any time"
 	}
 	f.DurationVar(&c.timeout, "timeout", 10*time.Second, timeoutUsage)
 }

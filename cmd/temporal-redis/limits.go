@@ -28,7 +28,8 @@ func listLimits(s streams, env lookup) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "limits",
 		Short: "List limits, and override or pause them without a deploy",
-		Long: "List the limits of task queues (KIND queue) and of WithLimit (KIND limit): why activities wait, the permits " +
+		Long: "List the limits of task queues (KIND queue) and of WithLimit and RunLimited (KIND limit): " +
+			"why activities wait, the permits " +
 			"in use, the tokens left, how many activities wait, how many start in a minute, and how long the backlog will take to drain. " +
 			"The accounts of model providers follow, with their remaining quota.\n\n" +
 			"The backlog of a task queue is in Temporal, so the columns WAITING and DRAIN include it only with --temporal. " +

@@ -48,7 +48,7 @@ func setLimit(s streams, env lookup) *cobra.Command {
 		Use:   "set NAME [CONCURRENCY]",
 		Short: "Override the concurrency or the token budget of a limit",
 		Long: reflow("Override a limit on all workers, within a second. Running activities finish, and nothing starts until "+
-			"fewer than the new number run. A new budget also applies to the debt of the old one. The override survives deploys. "+
+			"fewer than the new number run. A token debt stays, and is repaid at the new rate. The override survives deploys. "+
 			"If Redis loses it, the code's value applies.\n\n"+budgetScope, helpWidth),
 		Example: "  temporal-redis limits set anthropic 5 --for 30m\n  temporal-redis limits set anthropic --tokens-per-minute 200k",
 		Args:    cobra.MatchAll(cobra.RangeArgs(1, 2), c.parseTarget, c.parseValues),

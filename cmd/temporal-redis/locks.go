@@ -42,8 +42,8 @@ func locks(s streams, env lookup) *cobra.Command {
 			"that ends it. With --json, the holds of one deadlock have the same number in the field \"deadlock\". " +
 			"The search reads the pending activities, histories and open children of the holders that others wait for, until --timeout. " +
 			"A workflow does not count as deadlocked while its status events show that an activity inside its hold can still run. " +
-			"If the hold has no pending activity, the workflow counts as making progress while any of its children does, " +
-			"so the search can miss a deadlock of another child.\n\n" +
+			"If the hold has no pending activity, the workflow counts as making progress while any child makes progress. " +
+			"So the search can miss a deadlock that involves one child while a second child is still making progress.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
