@@ -67,7 +67,15 @@ func TestStart_lets_retries_wait_until_the_first_probe_has_succeeded(t *testing.
 	if !plugin.IsFailing() {
 		t.Error("Redis counts as healthy before any probe")
 	}
-	startWorker(t, plugin)
+	for _, health := range plugin.HealthMonitors() {
+		go health.Start()
+	}
+	plugin.CheckMasters(t.Context())
+	for _, health := range plugin.HealthMonitors() {
+		if health.Status().State == redisstate.HealthUnknown {
+			t.Error("the masters were checked before the first probe, so the result was ignored")
+		}
+	}
 	testinfra.Eventually(t, "Redis counts as healthy", func() bool { return !plugin.IsFailing() })
 }
 

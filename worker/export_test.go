@@ -33,3 +33,6 @@ func (p *Plugin) GoEnding(query func(context.Context)) { workerHost{plugin: p}.G
 
 // IsFailing is what decides whether a retry waits for Redis.
 func (p *Plugin) IsFailing() bool { return workerHost{plugin: p}.IsFailing() }
+
+// CheckMasters is called before a retry decides whether to wait.
+func (p *Plugin) CheckMasters(ctx context.Context) { workerHost{plugin: p}.CheckMasters(ctx) }
