@@ -29,6 +29,16 @@ func recordTexts(ctx workflow.Context, sizes []int) error {
 	return nil
 }
 
+// cutPayloads is cut for tests that depend on the sizes of payloads. It also waits until the connection that stores them
+// is known to be down. Before that, a payload whose write fails enters history in base64, which is a third larger.
+func (s *cuttable) cutPayloads(ctx context.Context, t *testing.T) {
+	t.Helper()
+	s.cut(ctx, t)
+	conn, _, err := s.plugin.Conns(ctx)
+	must(t, err)
+	testinfra.EventuallyContext(ctx, t, "the main connection is down", func() bool { return !conn.Health().Available() })
+}
+
 func TestTaskThatAnOutageMakesTooLargeIsRetried(t *testing.T) {
 	t.Parallel()
 	ctx, s := testContext(t), newCuttable(t, withExternalPayloads)
@@ -43,7 +53,7 @@ func TestTaskThatAnOutageMakesTooLargeIsRetried(t *testing.T) {
 	o.ConnectionOptions.DialOptions = []grpc.DialOption{count.dialOption(), grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(25_000))}
 	s.client = dialSetup(t, o).client
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(recordTexts) })
-	s.cut(ctx, t)
+	s.cutPayloads(ctx, t)
 
 	start := func(sizes ...int) client.WorkflowRun {
 		return s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}, recordTexts, sizes)
@@ -70,7 +80,7 @@ func TestQueriesNeedNoRoomInHistory(t *testing.T) {
 	t.Parallel()
 	ctx, s := testContext(t), newCuttable(t, withExternalPayloads)
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(fillHistory) })
-	s.cut(ctx, t)
+	s.cutPayloads(ctx, t)
 	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}, fillHistory)
 	must(t, run.Get(ctx, nil))
 	must(t, onlyError(s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), "document", document)))
