@@ -3,8 +3,6 @@ package payloads
 import (
 	"context"
 	"encoding/base64"
-	"errors"
-	"fmt"
 
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
@@ -53,7 +51,7 @@ func (d *Driver) retrieve(
 		}
 		once, cancel := whileAvailable(ctx, conn, firstReadTimeout(conn))
 		defer cancel()
-		raw, err = d.read(once, claim.ClaimData)
+		raw, err = d.storage.read(once, claim.ClaimData)
 		mustWait = err != nil && (rediserr.IsTransient(err) || once.Err() != nil)
 		return err
 	})
@@ -62,26 +60,8 @@ func (d *Driver) retrieve(
 	}
 	isStopping := func() bool { return d.stopping.Load() > 0 }
 	err = throughOutages(ctx, conn, d.waitingReads, isStopping, func(ctx context.Context) (err error) {
-		raw, err = d.read(ctx, claim.ClaimData)
+		raw, err = d.storage.read(ctx, claim.ClaimData)
 		return err
 	})
 	return raw, err
-}
-
-// read returns the bytes of a payload in Redis. Other readers share the slice, so the caller must not change it.
-func (d *Driver) read(ctx context.Context, claim map[string]string) ([]byte, error) {
-	store, err := d.storeOf(ctx, claim[claimNamespace])
-	if err != nil {
-		return nil, err
-	}
-	key := redisstate.Key{ID: claim[claimID], Digest: redisstate.Digest(claim[claimDigest])}
-	raw, _, err := redisstate.For[[]byte](store).Get(ctx, key) // decodes the stored JSON string from base64
-	if errors.Is(err, redisstate.ErrNotFound) {
-		return nil, fmt.Errorf("worker: the payload %s is not in Redis any more, and history has only its id: "+
-			"restore Redis' data, and raise ExternalPayloads.TTL (%s) if it expired: %w", key.ID, d.options.TTL, err)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("worker: read a payload from Redis: %w", err)
-	}
-	return *raw, nil
 }

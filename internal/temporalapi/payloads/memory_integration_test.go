@@ -30,7 +30,7 @@ func nearlyFull(t *testing.T, policy string, o redisstate.Options) *Driver {
 	testinfra.EventuallyContext(t.Context(), t, "a reading", func() bool { return monitor.Fullest() != nil && monitor.Fullest().Last().Used > 0 })
 	o.URL = server.URL()
 	d := newDriver(t, o)
-	d.options.Memory = monitor.Fullest
+	d.options.Memory, d.storage.options.Memory = monitor.Fullest, monitor.Fullest
 	return d
 }
 
@@ -129,8 +129,8 @@ func TestRead_applies_a_TTL_that_was_raised(t *testing.T) {
 	options := redisstate.Options{URL: "redis://" + server.Addr()}
 	claim := storeAndReadBack(t, newDriver(t, options), payloadOf(10))
 	raised := newDriver(t, options)
-	raised.options.TTL = 70 * time.Minute
-	if _, err := raised.read(t.Context(), claim); err != nil {
+	raised.storage.options.TTL = 70 * time.Minute
+	if _, err := raised.storage.read(t.Context(), claim); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -23,13 +23,12 @@ const (
 // checkSizeOfEvents rejects a request that is just below Temporal's size limit because of the payloads that the driver
 // has left in it. Temporal would accept that request, and then terminate the workflow because the resulting events
 // exceed the limit. The error imitates gRPC's error for a request that is too large.
-func (d *Driver) checkSizeOfEvents(ctx context.Context, request *workflowservice.RespondWorkflowTaskCompletedRequest) error {
-	kept := d.tasks.stateOf(workflowOf(request)).kept
+func checkSizeOfEvents(ctx context.Context, request *workflowservice.RespondWorkflowTaskCompletedRequest, kept keptPayloads, minBytes int) error {
 	if kept.bytes == 0 {
 		return nil
 	}
 	size, limit := proto.Size(request), maxTaskBytes-eventOverheadBytes*len(request.GetCommands())
-	if size <= limit || size > maxTaskBytes || d.sizeWithReferences(ctx, request, kept) > limit {
+	if size <= limit || size > maxTaskBytes || sizeWithReferences(ctx, request, kept, minBytes) > limit {
 		return nil
 	}
 	return status.Errorf(codes.ResourceExhausted, "grpc: trying to send message larger than max (%d vs. %d)", size, limit)
@@ -38,12 +37,12 @@ func (d *Driver) checkSizeOfEvents(ctx context.Context, request *workflowservice
 // referenceBytes is a little more than the size of a reference to a payload in Redis.
 const referenceBytes = 600
 
-// sizeWithReferences returns how large a request would be if Redis had stored all of its large payloads.
-func (d *Driver) sizeWithReferences(ctx context.Context, request proto.Message, kept keptPayloads) int {
+// sizeWithReferences returns how large a request would be if Redis had stored all of its payloads of at least minBytes.
+func sizeWithReferences(ctx context.Context, request proto.Message, kept keptPayloads, minBytes int) int {
 	saved := 0
 	count := func(_ *proxy.VisitPayloadsContext, all []*commonpb.Payload) ([]*commonpb.Payload, error) {
 		for _, payload := range all {
-			if size := proto.Size(payload); size >= d.options.MinBytes {
+			if size := proto.Size(payload); size >= minBytes {
 				saved += size - referenceBytes
 			}
 		}

@@ -27,9 +27,9 @@ func newSDK() sdk { return sdk{New(Options{MinBytes: 10_000, Logger: slog.New(sl
 func (s sdk) send(request, reply any, err error) {
 	server := func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error { return err }
 	second := func(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
-		return s.Intercept(ctx, "", request, reply, nil, server)
+		return s.Interceptor()(ctx, "", request, reply, nil, server)
 	}
-	_ = s.Intercept(context.Background(), "", request, reply, nil, second)
+	_ = s.Interceptor()(context.Background(), "", request, reply, nil, second)
 }
 
 var token = []byte("token")
@@ -112,7 +112,7 @@ func TestIntercept_rejects_a_task_whose_events_would_be_too_large(t *testing.T) 
 	} {
 		s, isSent := newSDK(), false
 		s.fits(ofCommand, test.kept)
-		_ = s.Intercept(t.Context(), "", completion(test.size), nil, nil, func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error {
+		_ = s.Interceptor()(t.Context(), "", completion(test.size), nil, nil, func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error {
 			isSent = true
 			return nil
 		})

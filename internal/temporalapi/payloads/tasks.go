@@ -22,7 +22,8 @@ func keyOf(target converter.StorageDriverTargetInfo) workflowKey {
 	return workflowKey{workflow.Namespace, workflow.WorkflowID}
 }
 
-// workflowTasks connects the requests that Intercept sees with the payloads that the driver sees. It is safe for concurrent use.
+// workflowTasks connects the requests that taskInterceptor sees with the payloads that the driver sees.
+// It is safe for concurrent use.
 type workflowTasks struct {
 	mu        sync.Mutex
 	open      map[string]openTask // by task token; only retries, and tasks with queries

@@ -106,8 +106,8 @@ func TestPayload_that_waits_delays_no_other(t *testing.T) {
 
 // lastDeadline records the deadline of the driver's latest read or write.
 func lastDeadline(d *Driver) *time.Time {
-	deadline, connect := new(time.Time), d.options.Connect
-	d.options.Connect = func(ctx context.Context) (*redisstate.Conn, redisstate.Options, error) {
+	deadline, connect := new(time.Time), d.storage.options.Connect
+	d.storage.options.Connect = func(ctx context.Context) (*redisstate.Conn, redisstate.Options, error) {
 		*deadline, _ = ctx.Deadline()
 		return connect(ctx)
 	}
