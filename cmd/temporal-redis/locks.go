@@ -41,9 +41,9 @@ func locks(s streams, env lookup) *cobra.Command {
 			"With --temporal, a line below the table explains each probable deadlock of RunLocked and RunLimited, and has the command " +
 			"that ends it. With --json, the holds of one deadlock have the same number in the field \"deadlock\". " +
 			"The search reads the pending activities, histories and open children of the holders that others wait for, until --timeout. " +
-			"A workflow does not count as deadlocked while its status events show that an activity inside its hold can still run. " +
-			"If the hold has no pending activity, the workflow counts as making progress while any child makes progress. " +
-			"So the search can miss a deadlock that involves one child while a second child is still making progress.\n\n" +
+			"The search reports a hold only if all pending activities inside it are stuck waiting for locks or permits. " +
+			"If the hold has none, the search applies that rule to the pending activities of all of the workflow's descendants. " +
+			"So it can miss a deadlock that involves one child while another child is running an activity or a workflow task.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),

@@ -6,7 +6,7 @@
 // ten workers, and the other rows simulate 10 to 300 workers in one process. While those workers wait for a limit, no
 // permit is released. On the Cluster, each event has its own round trip, and there are no subscribers.
 //
-// The manual's figures for a million workflows a day are extrapolated from 22,000 workflows in a Redis of 40 MB, on 2
-// cores. For a workflow with 10 activities, Redis spends about 4.4 ms on storing the events one by one, and 3.6 ms on
+// The manual's figures for a million workflows a day are extrapolated from the table in docs/memory.md. On 2 cores,
+// for a workflow with 10 activities, Redis spends about 4.4 ms on storing the events one by one, and 3.6 ms on
 // packing and deleting them.
 package sizing
