@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/alicebob/miniredis/v2/server"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
 // recordTexts records a text of each size in a single workflow task.
@@ -84,6 +86,37 @@ func TestQueriesNeedNoRoomInHistory(t *testing.T) {
 	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}, fillHistory)
 	must(t, run.Get(ctx, nil))
 	must(t, onlyError(s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), "document", document)))
+}
+
+func echoQueries(ctx workflow.Context) error {
+	return workflow.SetQueryHandler(ctx, "echo", func(text string, times int) (string, error) { return strings.Repeat(text, times), nil })
+}
+
+// Redis counts as available here, like a Cluster in which one master has just started to fail.
+func TestQueriesAreAnsweredWhileRedisRejectsTheirPayloads(t *testing.T) {
+	t.Parallel()
+	redis := mini.Start(t)
+	redis.Server().SetPreHook(func(peer *server.Peer, _ string, args ...string) bool {
+		isPayload := len(args) > 0 && strings.Contains(args[0], ":payloads:config:")
+		if isPayload {
+			peer.WriteError("CLUSTERDOWN Hash slot not served")
+		}
+		return isPayload
+	})
+	ctx, s := testContext(t), newSetup(t, "redis://"+redis.Addr(), withExternalPayloads)
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(echoQueries) })
+	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID()}, echoQueries)
+	must(t, run.Get(ctx, nil))
+
+	// In base64, the two arguments together would exceed a workflow's room in history, and so would each result.
+	for range 2 {
+		answer, err := s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), "echo", strings.Repeat("x", 800_000), 2)
+		must(t, err)
+		var text string
+		if must(t, answer.Get(&text)); len(text) != 1_600_000 {
+			t.Errorf("got a result of %d bytes; want twice the argument", len(text))
+		}
+	}
 }
 
 func cancelImport(ctx workflow.Context) error {

@@ -8,6 +8,7 @@ import (
 
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
+	"go.temporal.io/sdk/testsuite"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
@@ -84,5 +85,32 @@ func TestStore_gives_a_write_all_of_a_heartbeats_time(t *testing.T) {
 	defer cancel()
 	if _, err := d.store(ctx, order, payloadOf(10)); err != nil || !deadline.Equal(want) {
 		t.Errorf("got %v, and a deadline that is %v too early", err, want.Sub(*deadline))
+	}
+}
+
+func TestLastHeartbeat_is_told_apart_from_the_calls_that_an_activity_makes(t *testing.T) {
+	t.Parallel()
+	check := func(ctx context.Context) error {
+		for name, test := range map[string]struct {
+			target      converter.StorageDriverTargetInfo
+			isHeartbeat bool
+		}{
+			"no target":                     {nil, true},
+			"the activity's workflow":       {order.Target, true},
+			"the standalone activity":       {converter.StorageDriverActivityInfo{ActivityID: "a", RunID: "run", ActivityType: "Import"}, true},
+			"a signal":                      {converter.StorageDriverWorkflowInfo{WorkflowID: "other", RunID: "run"}, false},
+			"the start of another activity": {converter.StorageDriverActivityInfo{ActivityID: "b", ActivityType: "Import"}, false},
+			"the completion of another one": {converter.StorageDriverActivityInfo{ActivityID: "b", RunID: "run"}, false},
+		} {
+			if got := isHeartbeat(markLastHeartbeat(ctx, test.target)); got != test.isHeartbeat {
+				t.Errorf("%s: counts as a heartbeat: %t; want %t", name, got, test.isHeartbeat)
+			}
+		}
+		return nil
+	}
+	env := new(testsuite.WorkflowTestSuite).NewTestActivityEnvironment()
+	env.RegisterActivity(check)
+	if _, err := env.ExecuteActivity(check); err != nil {
+		t.Fatal(err)
 	}
 }
