@@ -3,11 +3,14 @@ package payloads
 import (
 	"context"
 	"encoding/base64"
+	"fmt"
+	"time"
 
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -58,10 +61,25 @@ func (d *Driver) retrieve(
 	if !mustWait {
 		return raw, err
 	}
-	isStopping := func() bool { return d.stopping.Load() > 0 }
-	err = throughOutages(ctx, conn, d.waitingReads, isStopping, func(ctx context.Context) (err error) {
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go d.cancelIfWorkerStops(waiting, cancel)
+	err = throughOutages(waiting, conn, d.waitingReads, func(ctx context.Context) (err error) {
 		raw, err = d.storage.read(ctx, claim.ClaimData)
 		return err
 	})
+	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
+		return nil, fmt.Errorf("worker: gave up reading a payload, because a worker is stopping: %w", rediserr.ErrUnavailable)
+	}
 	return raw, err
+}
+
+// cancelIfWorkerStops checks once a second whether a worker is stopping, and then calls cancel. It returns when ctx is done.
+func (d *Driver) cancelIfWorkerStops(ctx context.Context, cancel context.CancelFunc) {
+	for ctx.Err() == nil {
+		backoff.Sleep(ctx, time.Second)
+		if d.stopping.Load() > 0 {
+			cancel()
+		}
+	}
 }

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/compozy/temporal-redis/internal/memory"
-	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -48,10 +47,10 @@ func (d *Driver) staysInRequest(call converter.StorageDriverSelectContext, paylo
 	}
 
 	cannotWait := isHeartbeat(ctx) || (d.tasks.hasQuery(call.Target) && mayBeQueryResult(call.Context))
-	if !cannotWait || size > roomInHistory {
+	if !cannotWait || size > roomInHistory || d.heartbeats.of(call.Context).hasSlowWrite.Load() {
 		return false
 	}
-	err = d.writeEarly(ctx, conn, namespace, payload)
+	err = d.writeEarly(ctx, call, conn, namespace, payload)
 	if err == nil || d.heartbeats.overflows(call.Context, size) || !d.takeInOutage(call.Context, routeOf(call.Context, call.Target), size) {
 		return false
 	}
@@ -100,47 +99,48 @@ func (d *Driver) isNearlyFull(ctx context.Context) bool {
 	return usage.Share() >= memory.HistoryFrom && !usage.Evicts
 }
 
-// earlyClaim is the result of writeEarly.
-type earlyClaim struct {
-	data   map[string]string
-	expiry *time.Timer // deletes the claim if the SDK never calls Store
-}
-
-// writeEarly tries once to write a payload before the SDK calls Store, and keeps the claim for that call. If a write fails in
-// Store, the payload can reach Temporal only inside its claim, where it is a third larger.
-func (d *Driver) writeEarly(ctx context.Context, conn *redisstate.Conn, namespace string, payload *commonpb.Payload) error {
+// writeEarly tries once to write a payload before the SDK calls Store. If a write fails in Store, the payload can reach
+// Temporal only inside its claim, where it is a third larger. It returns nil if the payload should go to Redis.
+//
+// The write is abandoned when ctx is done. But if a heartbeat's write is slow although Redis responds, writeEarly returns
+// and lets it continue. A healthy Redis has to get all details, because they may be too large for Temporal together.
+func (d *Driver) writeEarly(
+	ctx context.Context, call converter.StorageDriverSelectContext, conn *redisstate.Conn, namespace string, payload *commonpb.Payload,
+) error {
+	raw, err := encode(payload)
+	if err != nil {
+		return err
+	}
+	responds, release := make(chan struct{}), func() {}
 	if isHeartbeat(ctx) {
 		// Limit the concurrent writes. Thousands of activities may send heartbeats at the same time, and the SDK's
 		// limiter does not cover SelectDriver.
 		if err := d.heartbeatWrites.Acquire(ctx, 1); err != nil {
 			return err
 		}
-		defer d.heartbeatWrites.Release(1)
+		release = func() { d.heartbeatWrites.Release(1) }
+		check := time.AfterFunc(slow, func() {
+			if d.storage.acceptsWrites(ctx, conn, namespace, raw) {
+				close(responds)
+			}
+		})
+		defer check.Stop()
 	}
-	raw, err := encode(payload)
+	write := d.earlyWrites.start(call.Context, payload, func(ctx context.Context) (map[string]string, error) {
+		defer release()
+		return d.writeOnce(ctx, conn, namespace, raw)
+	})
+	select {
+	case <-responds:
+		d.heartbeats.of(call.Context).hasSlowWrite.Store(true)
+	case <-write.done:
+		err = write.err
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
 	if err != nil {
-		return err
+		write.cancel()
+		d.earlyWrites.take(payload)
 	}
-	claim, err := d.writeOnce(telemetry.OfPlugin(ctx), conn, namespace, raw)
-	if err != nil {
-		return err
-	}
-	d.earlyClaims.Store(payload, earlyClaim{data: claim, expiry: time.AfterFunc(waitLimit, func() { d.earlyClaims.Delete(payload) })})
-	return nil
-}
-
-// takeEarlyClaim returns the data of the claim that writeEarly has kept for a payload, or nil.
-func (d *Driver) takeEarlyClaim(call converter.StorageDriverStoreContext, payload *commonpb.Payload) map[string]string {
-	found, _ := d.earlyClaims.LoadAndDelete(payload)
-	claim, isWritten := found.(earlyClaim)
-	if !isWritten {
-		return nil
-	}
-	claim.expiry.Stop()
-
-	// The SDK logs a warning unless Store asks for a permit, but there is no reason to wait for one.
-	canceled, cancel := context.WithCancel(call.Context)
-	cancel()
-	_ = call.GetLimiter().Permit(canceled, payload, func() error { return nil })
-	return claim.data
+	return err
 }

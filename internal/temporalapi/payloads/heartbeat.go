@@ -42,6 +42,19 @@ type heartbeatTimes struct {
 type heartbeat struct {
 	half      time.Time    // when half of the heartbeat's time is over
 	unwritten atomic.Int64 // the bytes of the details that Redis has not stored in the first half
+
+	// hasSlowWrite is set if Redis responds, but is slow to store a detail. The remaining details are then left to Store,
+	// which writes them concurrently.
+	hasSlowWrite atomic.Bool
+}
+
+// of returns the state of a heartbeat. If firstHalf has not seen its context, it returns an empty state that nothing shares.
+func (h *heartbeatTimes) of(ctx context.Context) *heartbeat {
+	found, _ := h.halves.Load(ctx.Done())
+	if beat, isKnown := found.(*heartbeat); isKnown {
+		return beat
+	}
+	return new(heartbeat)
 }
 
 // maxDetailsBytes is Temporal's default limit for all details of one heartbeat.
@@ -50,9 +63,7 @@ const maxDetailsBytes = 2 << 20
 // overflows counts a detail that Redis has not stored in the first half, and reports whether its heartbeat has no room for it.
 // The SDK selects a driver for one detail after the other, so even a healthy Redis may not get to all of them in that time.
 func (h *heartbeatTimes) overflows(ctx context.Context, bytes int) bool {
-	found, _ := h.halves.Load(ctx.Done())
-	beat, isKnown := found.(*heartbeat)
-	return isKnown && beat.unwritten.Add(int64(bytes)) > maxDetailsBytes
+	return h.of(ctx).unwritten.Add(int64(bytes)) > maxDetailsBytes
 }
 
 // firstHalf returns a context that is done when half of a heartbeat's time is over, which leaves the other half for the request

@@ -2,10 +2,13 @@ package payloads
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/alicebob/miniredis/v2/server"
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
 	"go.temporal.io/sdk/testsuite"
@@ -33,14 +36,14 @@ func TestSelectDriver_leaves_details_unchanged_that_Redis_has_not_stored(t *test
 
 func TestStore_needs_neither_Redis_nor_a_permit_for_details_that_SelectDriver_has_written(t *testing.T) {
 	t.Parallel()
-	server, details := mini.Start(t), payloadOf(10)
-	d := newDriver(t, redisstate.Options{URL: "redis://" + server.Addr()})
+	master, details := mini.Start(t), payloadOf(10)
+	d := newDriver(t, redisstate.Options{URL: "redis://" + master.Addr()})
 	ctx, cancel := context.WithCancel(OfHeartbeat(testContext(t)))
 	cancel()
 	if driver, err := d.SelectDriver(converter.StorageDriverSelectContext{Context: ctx}, details); driver == nil {
 		t.Fatalf("got no driver and %v for a canceled activity; want Redis", err)
 	}
-	server.Close()
+	master.Close()
 	call := converter.StorageDriverStoreContext{Context: ctx, Limiter: permits[*commonpb.Payload]{semaphore.NewWeighted(0)}}
 	if claims, err := d.Store(call, []*commonpb.Payload{details}); err != nil || claims[0].ClaimData[claimID] == "" {
 		t.Errorf("got %v, %v; want a claim for Redis", claims, err)
@@ -83,7 +86,7 @@ func TestStore_gives_a_write_all_of_a_heartbeats_time(t *testing.T) {
 	deadline, want := lastDeadline(d), time.Now().Add(firstTryTimeout)
 	ctx, cancel := context.WithDeadline(OfHeartbeat(t.Context()), want)
 	defer cancel()
-	if _, err := d.store(ctx, order, payloadOf(10)); err != nil || !deadline.Equal(want) {
+	if _, err := d.storeOne(ctx, order, payloadOf(10)); err != nil || !deadline.Equal(want) {
 		t.Errorf("got %v, and a deadline that is %v too early", err, want.Sub(*deadline))
 	}
 }
@@ -112,5 +115,58 @@ func TestLastHeartbeat_is_told_apart_from_the_calls_that_an_activity_makes(t *te
 	env.RegisterActivity(check)
 	if _, err := env.ExecuteActivity(check); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// newStalledDriver returns a driver whose Redis does not respond to some commands for payloads until resume is called.
+func newStalledDriver(t *testing.T, commands ...string) (_ *Driver, resume func()) {
+	master := mini.Start(t)
+	stalled, resume := context.WithCancel(t.Context())
+	master.Server().SetPreHook(func(_ *server.Peer, command string, args ...string) bool {
+		if slices.Contains(commands, command) && strings.HasPrefix(args[0], "test:payloads:config:") {
+			<-stalled.Done()
+		}
+		return false
+	})
+	return newDriver(t, redisstate.Options{URL: "redis://" + master.Addr()}), resume
+}
+
+func TestDetails_go_to_a_Redis_that_responds_but_is_slow_to_store_them(t *testing.T) {
+	t.Parallel()
+	d, resume := newStalledDriver(t, "SET")
+	ctx, details := OfHeartbeat(testContext(t)), []*commonpb.Payload{payloadOf(1), payloadOf(2)}
+	for i, detail := range details {
+		if d.staysInRequest(converter.StorageDriverSelectContext{Context: ctx}, detail) {
+			t.Fatalf("detail %d goes to Temporal", i+1)
+		}
+	}
+	if d.earlyWrites.take(details[1]) != nil {
+		t.Error("SelectDriver has waited for the second detail too")
+	}
+	resume()
+	claims, err := d.Store(converter.StorageDriverStoreContext{Context: ctx}, details)
+	if err != nil || claims[0].ClaimData[claimID] == "" || claims[1].ClaimData[claimID] == "" {
+		t.Errorf("got %v, %v; want two claims for Redis", claims, err)
+	}
+}
+
+func TestDetails_go_to_Temporal_in_time_if_their_master_hangs(t *testing.T) {
+	t.Parallel()
+	d, _ := newStalledDriver(t, "SET", "PEXPIRE")
+	ctx, cancel := context.WithTimeout(OfHeartbeat(t.Context()), firstTryTimeout)
+	defer cancel()
+	details := payloadOf(1)
+	stays := d.staysInRequest(converter.StorageDriverSelectContext{Context: ctx}, details)
+	if deadline, _ := ctx.Deadline(); !stays || time.Now().After(deadline) || d.earlyWrites.take(details) != nil {
+		t.Errorf("the details stay in the request: %t, with %v left; want that in time, and the write forgotten", stays, time.Until(deadline))
+	}
+}
+
+func TestStore_does_not_repeat_an_early_write_that_has_failed(t *testing.T) {
+	t.Parallel()
+	d, ctx, details := newPartialOutage(t), OfHeartbeat(testContext(t)), payloadOf(1)
+	d.earlyWrites.start(ctx, details, func(context.Context) (map[string]string, error) { return nil, redisstate.ErrUnavailable })
+	if claim, err := d.storeOne(ctx, order, details); err != nil || claim[claimPayload] == "" {
+		t.Errorf("got %v, %v; want a claim with the payload", claim, err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -125,6 +126,15 @@ func (s *storage) isInRedis(ctx context.Context, conn *redisstate.Conn, namespac
 	defer done()
 	_, err = store.TTL(ctx, redisstate.ID(id))
 	return err == nil
+}
+
+// acceptsWrites reports whether the master of a payload's key responds to a small write, which at most extends the key's TTL.
+func (s *storage) acceptsWrites(ctx context.Context, conn *redisstate.Conn, namespace string, raw []byte) bool {
+	space, err := keys.NewSpace(namespace, "")
+	if err != nil {
+		return false
+	}
+	return conn.Client().Do(telemetry.OfPlugin(ctx), "pexpire", space.Config(idOf(raw)), s.options.TTL.Milliseconds(), "gt").Err() == nil
 }
 
 // isFresh reports whether Redis has a payload with nearly all of its TTL left. It has to query Redis, which may have

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/alicebob/miniredis/v2/server"
+	"github.com/redis/go-redis/v9"
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/converter"
 	"golang.org/x/sync/semaphore"
@@ -37,9 +38,9 @@ type partialOutage struct {
 }
 
 func newPartialOutage(t *testing.T) *partialOutage {
-	redis := mini.Start(t)
-	o := &partialOutage{Driver: newDriver(t, redisstate.Options{URL: "redis://" + redis.Addr(), MaxRetries: -1})}
-	redis.Server().SetPreHook(func(peer *server.Peer, _ string, args ...string) bool {
+	master := mini.Start(t)
+	o := &partialOutage{Driver: newDriver(t, redisstate.Options{URL: "redis://" + master.Addr(), MaxRetries: -1})}
+	master.Server().SetPreHook(func(peer *server.Peer, _ string, args ...string) bool {
 		if len(args) == 0 {
 			return false
 		}
@@ -86,7 +87,7 @@ func TestPayload_that_waits_delays_no_other(t *testing.T) {
 					} else {
 						call := order
 						call.Limiter = permits[*commonpb.Payload]{onePermit}
-						_, err = d.store(ctx, call, payload)
+						_, err = d.storeOne(ctx, call, payload)
 					}
 					result <- err
 				}()
@@ -121,6 +122,68 @@ func TestRead_may_take_as_long_as_the_clients_ReadTimeout(t *testing.T) {
 		deadline, began := lastDeadline(d), time.Now()
 		if storeAndReadBack(t, d, payloadOf(10)); deadline.Sub(began) < 20*time.Second {
 			t.Errorf("%s: the first try has %v; want 20s", scheme, deadline.Sub(began))
+		}
+	}
+}
+
+func TestRead_of_a_client_without_a_ReadTimeout_does_not_start_again(t *testing.T) {
+	t.Parallel()
+	client := redis.NewClient(&redis.Options{Addr: mini.Start(t).Addr(), ReadTimeout: -1})
+	defer client.Close()
+	d := newDriver(t, redisstate.Options{Client: client})
+	deadline, began := lastDeadline(d), time.Now()
+	if storeAndReadBack(t, d, payloadOf(10)); deadline.Sub(began) < waitLimit {
+		t.Errorf("the first try has %v; want %v", deadline.Sub(began), waitLimit)
+	}
+}
+
+func TestRead_that_waits_for_its_turn_ends_when_a_worker_stops(t *testing.T) {
+	t.Parallel()
+	ctx, d := testContext(t), newPartialOutage(t)
+	claim := converter.StorageDriverClaim{ClaimData: storeAndReadBack(t, d.Driver, payloadOf(10))}
+	d.reject(payloadOf(10))
+	d.waitingReads.TryAcquire(maxConcurrent)
+	defer d.WorkerStops()()
+	if _, err := d.retrieve(ctx, converter.StorageDriverRetrieveContext{}, claim); !errors.Is(err, redisstate.ErrUnavailable) || ctx.Err() != nil {
+		t.Errorf("got %v; want ErrUnavailable before the context is done", err)
+	}
+}
+
+func TestStore_retries_only_a_few_payloads_of_one_request_at_a_time(t *testing.T) {
+	t.Parallel()
+	ofStart := converter.StorageDriverStoreContext{Context: OfStart(t.Context()), Target: converter.StorageDriverWorkflowInfo{WorkflowID: "order"}}
+	for want, call := range map[int]converter.StorageDriverStoreContext{1: order, 8: ofStart} {
+		ctx, d := testContext(t), newPartialOutage(t)
+		d.history.takeInOutage(ctx, routeOf(call.Context, call.Target), roomInHistory)
+		var (
+			all      []*commonpb.Payload
+			commands []*atomic.Int32
+		)
+		for size := range 12 {
+			all = append(all, payloadOf(size+1))
+			rejected, _ := d.reject(all[size])
+			commands = append(commands, rejected)
+		}
+		withCommands := func(atLeast int32) (payloads int) {
+			for _, rejected := range commands {
+				if rejected.Load() >= atLeast {
+					payloads++
+				}
+			}
+			return payloads
+		}
+		result := make(chan error, 1)
+		go func() {
+			_, err := d.Store(call, all)
+			result <- err
+		}()
+		testinfra.EventuallyContext(ctx, t, "payloads are retried", func() bool { return withCommands(5) >= want })
+		if got := withCommands(3); got != want {
+			t.Errorf("%d payloads are retried; want %d", got, want)
+		}
+		d.rejections.Clear()
+		if err := <-result; err != nil {
+			t.Error(err)
 		}
 	}
 }
