@@ -47,7 +47,7 @@ func (d *Driver) staysInRequest(call converter.StorageDriverSelectContext, paylo
 	}
 
 	cannotWait := isHeartbeat(ctx) || (d.tasks.hasQuery(call.Target) && mayBeQueryResult(call.Context))
-	if !cannotWait || size > roomInHistory || d.heartbeats.of(call.Context).hasSlowWrite.Load() {
+	if !cannotWait || size > roomInHistory || d.heartbeats.of(call.Context).isSlow.Load() {
 		return false
 	}
 	err = d.writeEarly(ctx, call, conn, namespace, payload)
@@ -132,7 +132,6 @@ func (d *Driver) writeEarly(
 	})
 	select {
 	case <-responds:
-		d.heartbeats.of(call.Context).hasSlowWrite.Store(true)
 	case <-write.done:
 		err = write.err
 	case <-ctx.Done():
@@ -141,6 +140,9 @@ func (d *Driver) writeEarly(
 	if err != nil {
 		write.cancel()
 		d.earlyWrites.take(payload)
+		return err
 	}
-	return err
+	beat := d.heartbeats.of(call.Context)
+	beat.isSlow.Store(time.Since(beat.began) >= slow)
+	return nil
 }

@@ -40,12 +40,13 @@ type heartbeatTimes struct {
 
 // heartbeat is the state that all details of one heartbeat share.
 type heartbeat struct {
+	began     time.Time
 	half      time.Time    // when half of the heartbeat's time is over
 	unwritten atomic.Int64 // the bytes of the details that Redis has not stored in the first half
 
-	// hasSlowWrite is set if Redis responds, but is slow to store a detail. The remaining details are then left to Store,
+	// isSlow is set if Redis responds, but is slow to store the details. The remaining details are then left to Store,
 	// which writes them concurrently.
-	hasSlowWrite atomic.Bool
+	isSlow atomic.Bool
 }
 
 // of returns the state of a heartbeat. If firstHalf has not seen its context, it returns an empty state that nothing shares.
@@ -76,7 +77,7 @@ func (h *heartbeatTimes) firstHalf(ctx context.Context) (_ context.Context, done
 	if !hasDeadline {
 		return ctx, func() {}
 	}
-	found, isKnown := h.halves.LoadOrStore(ctx.Done(), &heartbeat{half: time.Now().Add(time.Until(deadline) / 2)})
+	found, isKnown := h.halves.LoadOrStore(ctx.Done(), &heartbeat{began: time.Now(), half: time.Now().Add(time.Until(deadline) / 2)})
 	if !isKnown {
 		context.AfterFunc(ctx, func() { h.halves.Delete(ctx.Done()) })
 	}

@@ -150,6 +150,21 @@ func TestDetails_go_to_a_Redis_that_responds_but_is_slow_to_store_them(t *testin
 	}
 }
 
+func TestDetails_are_written_one_after_the_other_only_at_the_start_of_a_heartbeat(t *testing.T) {
+	t.Parallel()
+	for age, want := range map[time.Duration]bool{-time.Hour: true, slow: false} {
+		d, ctx, second := newPartialOutage(t), OfHeartbeat(testContext(t)), payloadOf(2)
+		_, done := d.heartbeats.firstHalf(ctx)
+		done()
+		d.heartbeats.of(ctx).began = time.Now().Add(-age)
+		d.staysInRequest(converter.StorageDriverSelectContext{Context: ctx}, payloadOf(1))
+		d.staysInRequest(converter.StorageDriverSelectContext{Context: ctx}, second)
+		if got := d.earlyWrites.take(second) != nil; got != want {
+			t.Errorf("after %v, SelectDriver writes the second detail: %t; want %t", age, got, want)
+		}
+	}
+}
+
 func TestDetails_go_to_Temporal_in_time_if_their_master_hangs(t *testing.T) {
 	t.Parallel()
 	d, _ := newStalledDriver(t, "SET", "PEXPIRE")
