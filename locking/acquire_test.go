@@ -305,3 +305,17 @@ func TestWaiter_for_a_large_limit_shares_searches_except_for_its_last_request(t 
 		}
 	})
 }
+
+// A shared search from before the release would still report that the limit is full.
+func TestWaiter_for_a_lowered_limit_counts_the_permits_again_after_a_release(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, m *Manager) {
+		refusing := &refusingMasters{fakeMasters: fake}
+		m.masters = refusing
+		result := acquireAsync(t.Context(), m, "r", WithPlaces(2), WithHighestPlace(2*largeLimit), WithWait(5*maxBlock))
+		fake.wakeUps <- struct{}{}
+		wantErr(t, <-result, ErrNotAcquired)
+		if got := refusing.searches[1]; !got.woken || got.sharedKey != "" {
+			t.Errorf("got the request %+v after the wake-up; want no shared search", got)
+		}
+	})
+}

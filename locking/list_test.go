@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -50,4 +51,40 @@ func TestList_describes_the_holder_that_most_masters_have(t *testing.T) {
 	if held[0].Waiters != -1 {
 		t.Errorf("got %d waiters; want -1, because the embedded server has no CLIENT LIST", held[0].Waiters)
 	}
+}
+
+func TestList_does_not_take_a_lost_connection_for_a_denial_of_CLIENT_LIST(t *testing.T) {
+	t.Parallel()
+	m, _ := openEmbedded(t, commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		if cmds[0].Name() == "client" && cmds[0].Args()[1] == "list" {
+			return io.EOF
+		}
+		return send(ctx, cmds)
+	}))
+	acquire(t, m, "r")
+	if held, err := m.List(t.Context()); err != nil || len(held) != 1 || held[0].Waiters != 0 {
+		t.Errorf("got %+v, %v; want one lock with 0 waiters", held, err)
+	}
+}
+
+// emptyServer replies to SCAN after a delay.
+type emptyServer struct {
+	redis.UniversalClient
+	delay time.Duration
+}
+
+func (s emptyServer) Scan(context.Context, uint64, string, int64) *redis.ScanCmd {
+	pause(s.delay)
+	return redis.NewScanCmdResult(nil, 0, nil)
+}
+
+func TestKeyScan_is_long_if_any_server_was_slow(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, _ *fakeMasters, m *Manager) {
+		scan := keyScan{space: m.space}
+		must(t, scan.addServer(t.Context(), emptyServer{delay: longScan}))
+		must(t, scan.addServer(t.Context(), emptyServer{}))
+		if !scan.wasLong {
+			t.Error("the scan counts as short, so List would not read the locks again")
+		}
+	})
 }

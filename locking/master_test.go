@@ -1,11 +1,16 @@
 package locking
 
 import (
+	"context"
 	"errors"
 	"io"
+	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/alicebob/miniredis/v2/server"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -77,4 +82,63 @@ func TestClose_closes_the_clients_that_the_Manager_has_created(t *testing.T) {
 		testinfra.Eventually(t, "the client is closed", func() bool { return errors.Is(own.Ping(t.Context()).Err(), redis.ErrClosed) })
 	}
 	must(t, only.client.Ping(t.Context()).Err())
+}
+
+func TestMaster_notices_that_the_clock_of_Redis_was_set(t *testing.T) {
+	t.Parallel()
+	e := newEmbeddedQuorum(t, 1)
+	e.release(e.acquire())
+	ahead := time.Now().Add(time.Hour).Truncate(time.Second)
+	e.servers[0].SetTime(ahead)
+	cached := e.masters[0].process.Load()
+	cached.at = cached.at.add(-infoEvery)
+	e.release(e.acquire())
+	if got := time.UnixMicro(int64(e.latestClock())); got.Before(ahead) {
+		t.Errorf("got the clock %v for fencing tokens; want at least %v", got, ahead)
+	}
+}
+
+func TestMaster_that_is_a_Cluster_quarantines_only_the_locks_of_a_restarted_node(t *testing.T) {
+	t.Parallel()
+	e := newEmbeddedQuorum(t, 2)
+	const slotsEach = 8192
+	var slots []redis.ClusterSlot
+	for i, uptime := range []string{"1", "86400"} {
+		e.servers[i].Server().SetPreHook(func(c *server.Peer, command string, _ ...string) bool {
+			if command == "INFO" {
+				c.WriteBulk("# Server\r\nuptime_in_seconds:" + uptime + "\r\n")
+			}
+			return command == "INFO"
+		})
+		nodes := []redis.ClusterNode{{Addr: e.servers[i].Addr()}}
+		slots = append(slots, redis.ClusterSlot{Start: i * slotsEach, End: (i+1)*slotsEach - 1, Nodes: nodes})
+	}
+	cluster := redis.NewClusterClient(&redis.ClusterOptions{
+		ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil },
+	})
+	t.Cleanup(func() { _ = cluster.Close() })
+	e.masters = []*master{e.newMaster(cluster, Options{Quarantine: time.Hour})}
+
+	for resource := range 16 { // a command without a key may reach the right node by chance
+		e.keys = keysOf(e.space, strconv.Itoa(resource), noPermit)
+		node, err := cluster.MasterForKey(t.Context(), e.keys.lock)
+		must(t, err)
+		hasRestarted := strings.HasSuffix(node.Options().Addr, ":"+e.servers[0].Port())
+		_, err = e.obtain()
+		if _, isRefusal := errors.AsType[*refusal](err); isRefusal != hasRestarted || (err != nil && !isRefusal) {
+			t.Errorf("resource %d: got %v; want a refusal: %t", resource, err, hasRestarted)
+		}
+	}
+}
+
+func TestMaster_that_replies_with_an_error_is_not_silent(t *testing.T) {
+	t.Parallel()
+	e := newEmbeddedQuorum(t, 3)
+	home := e.home(e.keys)
+	e.setFault(refusing, slices.Index(e.masters, home))
+	e.acquire()
+	home.maxSilence = time.Nanosecond
+	if e.home(e.keys) != home {
+		t.Error("the waiters have moved to another master")
+	}
 }

@@ -43,3 +43,27 @@ func TestRenewer_uses_its_spare_client_for_a_while_after_a_connection_has_failed
 		})
 	}
 }
+
+// A request that outlasts its renewal on a dead connection would delay the next renewal.
+func TestRenewal_has_the_deadline_of_its_caller_on_each_master(t *testing.T) {
+	t.Parallel()
+	e := newEmbeddedQuorum(t, 3)
+	l := e.acquire()
+	deadlines := make([]time.Time, len(e.masters))
+	for i, m := range e.masters {
+		m.client.AddHook(commandHook(func(ctx context.Context, _ []redis.Cmder, _ redis.ProcessPipelineHook) error {
+			deadlines[i], _ = ctx.Deadline()
+			return context.DeadlineExceeded
+		}))
+	}
+	want := time.Now().Add(opTimeout / 2)
+	ctx, cancel := context.WithDeadline(t.Context(), want)
+	defer cancel()
+	wantErr(t, l.renew(ctx, DefaultTTL), ErrUnavailable)
+	e.tasks.Wait()
+	for i, got := range deadlines {
+		if !got.Equal(want) {
+			t.Errorf("master %d: got the deadline %v; want %v", i, got, want)
+		}
+	}
+}
