@@ -3,6 +3,7 @@ package redisstate
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -10,9 +11,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
@@ -103,4 +106,62 @@ func TestCache_read_that_is_sent_again_does_not_restore_a_deleted_guard(t *testi
 	_, err := db.newCache(t, dialer.newClient(t, server.Addr())).Get(t.Context(), "a")
 	must(t, err)
 	db.wantRead(t, direct, read{version: 2, loadsSoFar: 2})
+}
+
+// alwaysStale replies in place of Redis, with one guard and no valid state. It does no I/O, so it works with synctest.
+type alwaysStale struct{}
+
+func (alwaysStale) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (alwaysStale) ProcessHook(redis.ProcessHook) redis.ProcessHook {
+	return func(context.Context, redis.Cmder) error { return nil }
+}
+
+func (alwaysStale) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(_ context.Context, cmds []redis.Cmder) error {
+		for _, cmd := range cmds {
+			if get, isGet := cmd.(*redis.StringCmd); isGet {
+				get.SetVal("guard")
+			}
+		}
+		return nil
+	}
+}
+
+type writeOnlyCodec struct{ stdCodec }
+
+func (writeOnlyCodec) Unmarshal([]byte, any) error { return errors.ErrUnsupported }
+
+func TestCache_callers_share_a_load_unless_they_cannot_decode_its_state(t *testing.T) {
+	t.Parallel()
+	const callers, state = 3, 42
+	client := newClientAt(t, unusedAddress(t))
+	client.AddHook(alwaysStale{})
+	for codec, wantLoads := range map[Codec]int32{stdCodec{}: 1, writeOnlyCodec{}: callers} {
+		synctest.Test(t, func(t *testing.T) {
+			var loads atomic.Int32
+			release, o := make(chan struct{}), quiet()
+			o.Codec = codec
+			cache, err := NewCache(client, CacheOptions[int]{Kind: "row", Load: func(context.Context, string) (int, error) {
+				loads.Add(1)
+				<-release
+				return state, nil
+			}}, o)
+			must(t, err)
+			var reads sync.WaitGroup
+			for range callers {
+				reads.Go(func() {
+					if got, err := cache.Get(t.Context(), "a"); got != state || err != nil {
+						t.Errorf("%T: got %d, %v; want %d", codec, got, err, state)
+					}
+				})
+			}
+			synctest.Wait()
+			close(release)
+			reads.Wait()
+			if got := loads.Load(); got != wantLoads {
+				t.Errorf("%T: got %d loads; want %d", codec, got, wantLoads)
+			}
+		})
+	}
 }

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
@@ -99,4 +102,24 @@ func TestHealth_reports_that_access_is_denied(t *testing.T) {
 	health := connect(t, o).Health()
 	health.Start()
 	testinfra.Eventually(t, "the status shows the denial", func() bool { return health.Status().Denied })
+}
+
+// tunnel makes a client dial another address than its options have.
+type tunnel struct {
+	pipelineHook
+	to string
+}
+
+func (h *tunnel) DialHook(next redis.DialHook) redis.DialHook {
+	return func(ctx context.Context, network, _ string) (net.Conn, error) { return next(ctx, network, h.to) }
+}
+
+func TestHealth_probes_through_the_dial_hooks_of_the_applications_client(t *testing.T) {
+	t.Parallel()
+	o := quiet()
+	o.Client = newClientAt(t, unusedAddress(t))
+	o.Client.AddHook(&tunnel{to: newServer(t).Addr()})
+	conn := connect(t, o)
+	conn.Health().Start()
+	awaitHealth(t, conn.Health(), HealthUp)
 }

@@ -1,13 +1,17 @@
 package redisstate
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/alicebob/miniredis/v2/server"
+	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
@@ -103,6 +107,60 @@ func TestInspect_warns_of_missing_persistence_and_unassigned_slots(t *testing.T)
 		report, err := inspect(t, "redis_version:7.0.0\r\nrole:master\r\n"+test.info+"\r\n")
 		if err != nil || strings.Contains(fmt.Sprint(report.Findings), test.finding) != test.want {
 			t.Errorf("%s: got %v, %v; want %q among them: %t", test.info, report.Findings, err, test.finding, test.want)
+		}
+	}
+}
+
+// newClusterClient returns the client of a Cluster that has one node.
+func newClusterClient(t *testing.T, address string, o *redis.ClusterOptions) *redis.ClusterClient {
+	t.Helper()
+	o.ClusterSlots = func(context.Context) ([]redis.ClusterSlot, error) {
+		return []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: address}}}}, nil
+	}
+	client := redis.NewClusterClient(o)
+	t.Cleanup(func() { _ = client.Close() })
+	return client
+}
+
+func inspectClient(t *testing.T, client redis.UniversalClient) (Report, error) {
+	t.Helper()
+	o := quiet()
+	o.Client = client
+	return connect(t, o).Inspect(t.Context())
+}
+
+func TestInspect_names_the_nodes_of_a_Cluster_and_warns_of_reads_from_replicas(t *testing.T) {
+	t.Parallel()
+	node := newServer(t)
+	for _, readOnly := range []bool{false, true} {
+		report, err := inspectClient(t, newClusterClient(t, node.Addr(), &redis.ClusterOptions{ReadOnly: readOnly}))
+		if err != nil || len(report.Nodes) != 1 || !strings.HasSuffix(report.Nodes[0].Address, ":"+node.Port()) { // go-redis drops a loopback host
+			t.Errorf("got %+v, %v; want the node %s", report.Nodes, err, node.Addr())
+		}
+		if slices.ContainsFunc(report.Findings, func(f Finding) bool { return f.Topic == TopicReplicaRead }) != readOnly {
+			t.Errorf("got %+v; want a warning of reads from replicas: %t", report.Findings, readOnly)
+		}
+	}
+}
+
+func TestInspect_does_not_take_other_errors_for_a_wrong_deployment(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []error{errLoading, replyError("NOAUTH Authentication required."), io.EOF, errors.New("an error of a hook")} {
+		client := newClusterClient(t, unusedAddress(t), new(redis.ClusterOptions))
+		client.AddHook(failCommand("ping", cause))
+		if _, err := inspectClient(t, client); !errors.Is(err, cause) || errors.Is(err, ErrUnsuitable) {
+			t.Errorf("got %v; want %q without ErrUnsuitable", err, cause)
+		}
+	}
+}
+
+func TestInspect_tells_a_rejection_of_INFO_from_an_outage(t *testing.T) {
+	t.Parallel()
+	for reply, want := range map[replyError]error{"ERR this service has disabled INFO": nil, errLoading: ErrUnavailable} {
+		client := newClient(t, newServer(t))
+		client.AddHook(failCommand("info", reply))
+		if _, err := inspectClient(t, client); !errors.Is(err, want) {
+			t.Errorf("%s: got %v; want %v", reply, err, want)
 		}
 	}
 }

@@ -144,3 +144,13 @@ func TestConn_recognizes_the_deployment_of_the_applications_client(t *testing.T)
 		must(t, client.Close())
 	}
 }
+
+func TestConnect_shows_the_TLS_settings_in_the_options_of_its_client(t *testing.T) {
+	t.Parallel()
+	o := quiet()
+	o.URL, o.TLS.ServerName = "rediss://"+unusedAddress(t), "redis.test"
+	got := connect(t, o).Client().(*redis.Client).Options().TLSConfig
+	if got == nil || got.ServerName != o.TLS.ServerName {
+		t.Errorf("got %+v; want the server name %s", got, o.TLS.ServerName)
+	}
+}

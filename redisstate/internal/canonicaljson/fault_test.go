@@ -29,6 +29,25 @@ type opaqueError struct{ Text string }
 func (e opaqueError) Error() string              { return e.Text }
 func (opaqueError) MarshalJSON() ([]byte, error) { return []byte("{}"), nil }
 
+type alwaysNull struct{}
+
+func (alwaysNull) MarshalJSON() ([]byte, error) { return []byte("null"), nil }
+
+// twoMarshalers does not marshal itself, because the methods of its embedded fields conflict.
+type twoMarshalers struct {
+	alwaysNull
+	alwaysTrue
+	In any
+}
+
+type alwaysTrue struct{}
+
+func (alwaysTrue) MarshalJSON() ([]byte, error) { return []byte("true"), nil }
+
+type plainError struct{ Text string }
+
+func (e plainError) Error() string { return e.Text }
+
 func TestRejected_names_path_type_and_remedy(t *testing.T) {
 	t.Parallel()
 	type yamlMap = map[any]any
@@ -49,6 +68,7 @@ func TestRejected_names_path_type_and_remedy(t *testing.T) {
 		{value: node{In: []any{1, struct{ Name float32 }{float32(math.NaN())}}}, want: `In[1].Name (float32) is NaN`},
 		{value: &node{In: make(chan int)}, want: `In (chan int) has no JSON encoding; omit it, in a struct with the tag`},
 		{value: map[string]time.Time{"at": time.Unix(1e15, 0)}, want: `[key 1 of 1] (time.Time) failed to marshal itself`},
+		{value: twoMarshalers{alwaysNull{}, alwaysTrue{}, math.NaN()}, want: `In (float64) is NaN`},
 		{value: wrapperspb.String("caf\xe9"), want: `value (string) is not valid UTF-8`},
 	} {
 		_, err := Marshal(test.value)
@@ -94,6 +114,7 @@ func TestLost_finds_what_is_missing_in_the_JSON(t *testing.T) {
 		"a struct in its own encoding":  {value: &opaqueError{Text: bad}},
 		"an error without content":      {value: node{In: errors.New("")}},
 		"an error with exported fields": {value: []any{&json.SyntaxError{Offset: 1}, struct{}{}}},
+		"an embedded error":             {value: []any{struct{ plainError }{plainError{"away"}}, struct{}{}}},
 		"a text like an escape":         {value: `\ufffd`},
 		"empty objects":                 {value: map[string]any{"a": struct{}{}, "b": map[string]int{}, "c": node{}}},
 	} {
@@ -116,5 +137,15 @@ func TestFirstFault_does_not_check_each_byte_of_a_slice(t *testing.T) {
 	})
 	if f := count.firstFault(reflect.ValueOf(make([]byte, 1000)), 0); f != nil || checked != 1 {
 		t.Errorf("got %q after %d checks; want no fault after one", f, checked)
+	}
+}
+
+func TestLost_finds_what_another_codec_has_dropped_from_a_message(t *testing.T) {
+	t.Parallel()
+	const want = "value (string) is not valid UTF-8"
+	m := wrapperspb.String("caf\xe9")
+	text, err := json.Marshal(m)
+	if got := Lost(m, text); err != nil || !strings.HasPrefix(got, want) {
+		t.Errorf("got %q, %v for %s; want %q", got, err, text, want)
 	}
 }

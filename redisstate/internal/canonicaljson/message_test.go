@@ -157,3 +157,14 @@ func TestMessages_inside_a_value_are_only_read(t *testing.T) {
 		}
 	}
 }
+
+// encoding/json writes a nil element as null, where protojson stops reading.
+func TestMessages_keep_the_elements_after_a_nil_one(t *testing.T) {
+	t.Parallel()
+	want := &openapi.Swagger{Tags: []*openapi.Tag{{Name: "a"}, nil, {Name: "b"}}}
+	text, err := json.Marshal(want)
+	var back *openapi.Swagger
+	if err := errors.Join(err, Unmarshal(text, &back)); err != nil || !proto.Equal(back, want) {
+		t.Errorf("got %v, %v from %s; want %v", back, err, text, want)
+	}
+}

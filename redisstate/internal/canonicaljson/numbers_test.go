@@ -92,3 +92,13 @@ func TestUnmarshal_of_a_long_number_leaves_the_other_fields_alone(t *testing.T) 
 		t.Errorf("got %#v, %v; want %#v", got, err, want)
 	}
 }
+
+func TestUnmarshal_of_a_long_number_keeps_a_default_that_is_a_struct_in_an_interface(t *testing.T) {
+	t.Parallel()
+	preset := struct{ Value any }{json.Number("1")}
+	got := map[string]any{"preset": preset}
+	err := Unmarshal([]byte(`{"long":9007199254740993}`), &got)
+	if err != nil || got["preset"] != preset || got["long"] != json.Number("9007199254740993") {
+		t.Errorf("got %#v, %v; want the default and the long number", got, err)
+	}
+}
