@@ -76,6 +76,9 @@ func restoreFloats(v reflect.Value, visited map[uintptr]bool) {
 			restoreFloats(v.Index(i), visited)
 		}
 	case reflect.Map:
+		if !v.CanInterface() { // the map is in an unexported field, which the decoder has skipped too
+			return
+		}
 		for key, value := range v.Seq2() {
 			settable := reflect.New(value.Type()).Elem() // map values are not settable
 			settable.Set(value)

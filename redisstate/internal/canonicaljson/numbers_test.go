@@ -102,3 +102,15 @@ func TestUnmarshal_of_a_long_number_keeps_a_default_that_is_a_struct_in_an_inter
 		t.Errorf("got %#v, %v; want the default and the long number", got, err)
 	}
 }
+
+func TestUnmarshal_of_a_long_number_skips_an_embedded_map_that_is_not_exported(t *testing.T) {
+	t.Parallel()
+	type labels map[string]string
+	got := struct {
+		labels
+		ID int64
+	}{labels: labels{"team": "search"}}
+	if err := Unmarshal([]byte(`{"ID":9007199254740993}`), &got); err != nil || got.ID != 9007199254740993 || got.labels["team"] != "search" {
+		t.Errorf("got %#v, %v; want the long number and the default", got, err)
+	}
+}
