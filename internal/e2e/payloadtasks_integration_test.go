@@ -5,12 +5,11 @@ package e2e
 import (
 	"context"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/alicebob/miniredis/v2/server"
-	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
@@ -41,31 +40,45 @@ func (s *cuttable) cutPayloads(ctx context.Context, t *testing.T) {
 	testinfra.EventuallyContext(ctx, t, "the main connection is down", func() bool { return !conn.Health().Available() })
 }
 
+// afterFailedTask waits until a workflow task of the run has failed. It returns the cause that Temporal has recorded,
+// and whether Temporal has terminated the run.
+func afterFailedTask(ctx context.Context, t *testing.T, s *setup, run client.WorkflowRun) (_ enums.WorkflowTaskFailedCause, isTerminated bool) {
+	t.Helper()
+	s.untilEvents(ctx, t, run, 1, enums.EVENT_TYPE_WORKFLOW_TASK_FAILED)
+	events := s.history(ctx, t, run).GetEvents()
+	failed := eventsOfType(events, enums.EVENT_TYPE_WORKFLOW_TASK_FAILED)[0].GetWorkflowTaskFailedEventAttributes()
+	return failed.GetCause(), len(eventsOfType(events, enums.EVENT_TYPE_WORKFLOW_EXECUTION_TERMINATED)) > 0
+}
+
 func TestTaskThatAnOutageMakesTooLargeIsRetried(t *testing.T) {
 	t.Parallel()
 	ctx, s := testContext(t), newCuttable(t, withExternalPayloads)
-	var failures atomic.Int32
-	count := requestHook(func(_ context.Context, request any) error {
-		if is[*workflowservice.RespondWorkflowTaskFailedRequest](request) {
-			failures.Add(1)
-		}
-		return nil
-	})
-	o := client.Options{Plugins: []client.Plugin{s.plugin}}
-	o.ConnectionOptions.DialOptions = []grpc.DialOption{count.dialOption(), grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(25_000))}
-	s.client = dialSetup(t, o).client
-	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(recordTexts) })
+	smallRequests := client.ConnectionOptions{DialOptions: []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(25_000))}}
+	with := dialSetup(t, client.Options{ConnectionOptions: smallRequests, Plugins: []client.Plugin{s.plugin}})
+	without := dialSetup(t, client.Options{ConnectionOptions: smallRequests})
+	for _, on := range []*setup{with, without} {
+		on.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(recordTexts) })
+	}
 	s.cutPayloads(ctx, t)
+	start := func(on *setup, sizes ...int) client.WorkflowRun {
+		return on.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}, recordTexts, sizes)
+	}
 
-	start := func(sizes ...int) client.WorkflowRun {
-		return s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}, recordTexts, sizes)
+	fitsWithReferences := start(with, 20_000, 9000)
+	if cause, _ := afterFailedTask(ctx, t, with, fitsWithReferences); cause != enums.WORKFLOW_TASK_FAILED_CAUSE_WORKFLOW_WORKER_UNHANDLED_FAILURE {
+		t.Errorf("got the cause %v for a task that fits with references; want an ordinary failure", cause)
 	}
-	fitsWithReferences := start(20_000, 9000)
-	testinfra.EventuallyContext(ctx, t, "the task fails", func() bool { return failures.Load() > 0 })
-	must(t, start(20_000).Get(ctx, nil))
-	if err := start(20_000, 9000, 9000, 9000).Get(ctx, nil); !temporal.IsTerminatedError(err) {
-		t.Errorf("got %v for a task that is too large even with references; want a termination, as without the plugin", err)
+	must(t, start(with, 20_000).Get(ctx, nil))
+
+	// Server 1.31 terminates such a workflow, whereas 1.29 keeps retrying its task.
+	neverFits := []int{20_000, 9000, 9000, 9000}
+	cause, isTerminated := afterFailedTask(ctx, t, with, start(with, neverFits...))
+	wantCause, wantTerminated := afterFailedTask(ctx, t, without, start(without, neverFits...))
+	if cause != wantCause || isTerminated != wantTerminated {
+		t.Errorf("got %v (terminated: %t) for a task that is too large even with references; want %v (terminated: %t), as without the plugin",
+			cause, isTerminated, wantCause, wantTerminated)
 	}
+
 	s.proxy.Heal()
 	must(t, fitsWithReferences.Get(ctx, nil))
 }
