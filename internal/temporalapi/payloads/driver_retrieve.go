@@ -61,10 +61,28 @@ func (d *Driver) retrieve(
 	if !mustWait {
 		return raw, err
 	}
+	return d.readThroughOutages(ctx, conn, claim)
+}
+
+// stopCheckEvery is how often a waiting read checks whether a worker is stopping. It waits at least that long for Redis.
+const stopCheckEvery = time.Second
+
+// readThroughOutages retries a read until it succeeds. While a worker is stopping, it gives up if a try fails or Redis is
+// not healthy. A read that has resumed after an outage continues, because its activity can still complete.
+func (d *Driver) readThroughOutages(ctx context.Context, conn *redisstate.Conn, claim converter.StorageDriverClaim) (raw []byte, err error) {
+	began := time.Now()
+	isStopping := func() bool { return d.stopping.Load() > 0 && time.Since(began) >= stopCheckEvery }
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go d.cancelIfWorkerStops(waiting, cancel)
-	err = throughOutages(waiting, conn, d.waitingReads, func(ctx context.Context) (err error) {
+	go func() { // a read that hangs, or that waits for its turn, would take too long to fail by itself
+		for waiting.Err() == nil {
+			backoff.Sleep(waiting, stopCheckEvery)
+			if isStopping() && conn.Health().Status().State != redisstate.HealthUp {
+				cancel()
+			}
+		}
+	}()
+	err = throughOutages(waiting, conn, d.waitingReads, isStopping, func(ctx context.Context) (err error) {
 		raw, err = d.storage.read(ctx, claim.ClaimData)
 		return err
 	})
@@ -72,14 +90,4 @@ func (d *Driver) retrieve(
 		return nil, fmt.Errorf("worker: gave up reading a payload, because a worker is stopping: %w", rediserr.ErrUnavailable)
 	}
 	return raw, err
-}
-
-// cancelIfWorkerStops checks once a second whether a worker is stopping, and then calls cancel. It returns when ctx is done.
-func (d *Driver) cancelIfWorkerStops(ctx context.Context, cancel context.CancelFunc) {
-	for ctx.Err() == nil {
-		backoff.Sleep(ctx, time.Second)
-		if d.stopping.Load() > 0 {
-			cancel()
-		}
-	}
 }

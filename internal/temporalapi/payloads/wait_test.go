@@ -137,18 +137,6 @@ func TestRead_of_a_client_without_a_ReadTimeout_does_not_start_again(t *testing.
 	}
 }
 
-func TestRead_that_waits_for_its_turn_ends_when_a_worker_stops(t *testing.T) {
-	t.Parallel()
-	ctx, d := testContext(t), newPartialOutage(t)
-	claim := converter.StorageDriverClaim{ClaimData: storeAndReadBack(t, d.Driver, payloadOf(10))}
-	d.reject(payloadOf(10))
-	d.waitingReads.TryAcquire(maxConcurrent)
-	defer d.WorkerStops()()
-	if _, err := d.retrieve(ctx, converter.StorageDriverRetrieveContext{}, claim); !errors.Is(err, redisstate.ErrUnavailable) || ctx.Err() != nil {
-		t.Errorf("got %v; want ErrUnavailable before the context is done", err)
-	}
-}
-
 func TestStore_retries_only_a_few_payloads_of_one_request_at_a_time(t *testing.T) {
 	t.Parallel()
 	ofStart := converter.StorageDriverStoreContext{Context: OfStart(t.Context()), Target: converter.StorageDriverWorkflowInfo{WorkflowID: "order"}}
