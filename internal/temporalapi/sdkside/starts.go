@@ -2,8 +2,9 @@ package sdkside
 
 import (
 	"context"
+	"errors"
 	"strings"
-	"sync/atomic"
+	"sync"
 
 	enumspb "go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/serviceerror"
@@ -11,13 +12,18 @@ import (
 	"google.golang.org/grpc"
 )
 
-type closedRunKey struct{}
+type closedRunsKey struct{}
 
-// WatchStart returns a context for starting a workflow. After the start, isClosed reports whether the SDK has returned
-// a run that was already closed, which the SDK does without an error. The connection needs [NoteClosedRun] for that.
-func WatchStart(ctx context.Context) (_ context.Context, isClosed func() bool) {
-	closed := new(atomic.Bool)
-	return context.WithValue(ctx, closedRunKey{}, closed), closed.Load
+// WatchStart returns a context for starting a workflow. After the start, isClosed reports whether the run that the SDK
+// has returned was already closed, which the SDK does not treat as an error. The connection needs [NoteClosedRun] for that.
+//
+// isClosed takes the id of the run, because another interceptor may use the same context to start other workflows.
+func WatchStart(ctx context.Context) (_ context.Context, isClosed func(runID string) bool) {
+	closedRuns := new(sync.Map)
+	return context.WithValue(ctx, closedRunsKey{}, closedRuns), func(runID string) bool {
+		_, isFound := closedRuns.Load(runID)
+		return isFound
+	}
 }
 
 // NoteClosedRun is a grpc.UnaryClientInterceptor that reads the server's response for [WatchStart].
@@ -25,17 +31,23 @@ func NoteClosedRun(
 	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
 ) error {
 	err := invoke(ctx, method, request, reply, conn, options...)
-	closed, isWatched := ctx.Value(closedRunKey{}).(*atomic.Bool)
+	closedRuns, isWatched := ctx.Value(closedRunsKey{}).(*sync.Map)
 	if !isWatched {
 		return err
 	}
 	switch reply := reply.(type) {
 	// Only the error's text distinguishes a closed run from an open run.
 	case *workflowservice.StartWorkflowExecutionResponse:
-		closed.Store(strings.HasPrefix(serviceerror.ToStatus(err).Message(), "Workflow execution already finished"))
+		existing, isDuplicate := errors.AsType[*serviceerror.WorkflowExecutionAlreadyStarted](serviceerror.FromStatus(serviceerror.ToStatus(err)))
+		if isDuplicate && strings.HasPrefix(existing.Message, "Workflow execution already finished") {
+			closedRuns.Store(existing.RunId, true)
+		}
 	case *workflowservice.ExecuteMultiOperationResponse: // a repeated update gets its result from the closed run
-		all := reply.GetResponses()
-		closed.Store(len(all) > 0 && isClosed(all[0].GetStartWorkflow().GetStatus()))
+		for _, response := range reply.GetResponses() {
+			if run := response.GetStartWorkflow(); isClosed(run.GetStatus()) {
+				closedRuns.Store(run.GetRunId(), true)
+			}
+		}
 	}
 	return err
 }
