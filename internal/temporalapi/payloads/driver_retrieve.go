@@ -64,20 +64,20 @@ func (d *Driver) retrieve(
 	return d.readThroughOutages(ctx, conn, claim)
 }
 
-// stopCheckEvery is how often a waiting read checks whether a worker is stopping. It waits at least that long for Redis.
-const stopCheckEvery = time.Second
+// minReadWait is how long a read waits for Redis even if a worker is stopping.
+const minReadWait = time.Second
 
-// readThroughOutages retries a read until it succeeds. While a worker is stopping, it gives up if a try fails or Redis is
-// not healthy. A read that has resumed after an outage continues, because its activity can still complete.
+// readThroughOutages retries a read whose first try has failed. While a worker is stopping, it gives up if another try
+// fails, or if Redis is unavailable. A read that has resumed after an outage continues, because its activity can complete.
 func (d *Driver) readThroughOutages(ctx context.Context, conn *redisstate.Conn, claim converter.StorageDriverClaim) (raw []byte, err error) {
-	began := time.Now()
-	isStopping := func() bool { return d.stopping.Load() > 0 && time.Since(began) >= stopCheckEvery }
+	began, failedDuringStop := time.Now(), d.stopping.Load() > 0
+	isStopping := func() bool { return d.stopping.Load() > 0 && time.Since(began) >= minReadWait }
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() { // a read that hangs, or that waits for its turn, would take too long to fail by itself
 		for waiting.Err() == nil {
-			backoff.Sleep(waiting, stopCheckEvery)
-			if isStopping() && conn.Health().Status().State != redisstate.HealthUp {
+			backoff.Sleep(waiting, minReadWait)
+			if isStopping() && isLikelyToFail(conn.Health().Status().State, failedDuringStop) {
 				cancel()
 			}
 		}
@@ -90,4 +90,10 @@ func (d *Driver) readThroughOutages(ctx context.Context, conn *redisstate.Conn, 
 		return nil, fmt.Errorf("worker: gave up reading a payload, because a worker is stopping: %w", rediserr.ErrUnavailable)
 	}
 	return raw, err
+}
+
+// isLikelyToFail reports whether the next try of a read will probably fail. If Redis is only degraded, as when one master
+// of a Cluster is down, the payload may be on a healthy master. Only a recent failure of the read then suggests otherwise.
+func isLikelyToFail(state redisstate.HealthState, failedRecently bool) bool {
+	return state == redisstate.HealthDown || (state == redisstate.HealthDegraded && failedRecently)
 }

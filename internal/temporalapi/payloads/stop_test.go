@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/alicebob/miniredis/v2/server"
+	"github.com/redis/go-redis/v9"
 	"go.temporal.io/sdk/converter"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -29,14 +30,14 @@ func TestRead_that_waits_for_its_turn_ends_when_a_worker_stops(t *testing.T) {
 	}
 }
 
-// healthyConn returns a connection to a server of its own, which stays healthy whatever happens to a driver's commands.
-func healthyConn(ctx context.Context, t *testing.T) *redisstate.Conn {
+// connInState returns a connection whose health does not depend on the commands of the driver under test.
+func connInState(ctx context.Context, t *testing.T, o redisstate.Options, state redisstate.HealthState) *redisstate.Conn {
 	t.Helper()
-	conn, _, err := newDriver(t, redisstate.Options{URL: "redis://" + mini.Start(t).Addr()}).connect(ctx)
+	conn, _, err := newDriver(t, o).connect(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	testinfra.EventuallyContext(ctx, t, "Redis is healthy", func() bool { return conn.Health().Status().State == redisstate.HealthUp })
+	testinfra.EventuallyContext(ctx, t, "Redis is "+state.String(), func() bool { return conn.Health().Status().State == state })
 	return conn
 }
 
@@ -47,8 +48,8 @@ func TestRead_of_a_stopping_worker_while_Redis_is_healthy(t *testing.T) {
 		turnAfter  time.Duration
 		want       error
 	}{
-		"completes behind other reads": {turnAfter: stopCheckEvery * 3 / 2},
-		"completes if it fails once":   {rejections: 1},
+		"completes behind other reads": {turnAfter: minReadWait * 3 / 2},
+		"is retried at first":          {rejections: 1},
 		"ends if it keeps on failing":  {rejections: 1_000_000, want: redisstate.ErrUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -64,12 +65,56 @@ func TestRead_of_a_stopping_worker_while_Redis_is_healthy(t *testing.T) {
 				}
 				return isRejected
 			})
-			conn := healthyConn(ctx, t)
+			conn := connInState(ctx, t, redisstate.Options{URL: "redis://" + mini.Start(t).Addr()}, redisstate.HealthUp)
 			d.waitingReads.TryAcquire(maxConcurrent)
 			time.AfterFunc(test.turnAfter, func() { d.waitingReads.Release(maxConcurrent) })
 			defer d.WorkerStops()()
 			if _, err := d.readThroughOutages(ctx, conn, claim); !errors.Is(err, test.want) || ctx.Err() != nil {
 				t.Errorf("got %v; want %v before the context is done", err, test.want)
+			}
+		})
+	}
+}
+
+// degradedConn returns a connection to a Cluster of its own, in which one of two masters fails.
+func degradedConn(ctx context.Context, t *testing.T) *redisstate.Conn {
+	t.Helper()
+	healthy, failing := mini.Start(t), mini.Start(t)
+	failing.SetError("LOADING Redis is loading the dataset in memory")
+	cluster := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
+		return []redis.ClusterSlot{
+			{Start: 0, End: 99, Nodes: []redis.ClusterNode{{Addr: failing.Addr()}}},
+			{Start: 100, End: 16383, Nodes: []redis.ClusterNode{{Addr: healthy.Addr()}}},
+		}, nil
+	}})
+	t.Cleanup(func() { _ = cluster.Close() })
+	return connInState(ctx, t, redisstate.Options{Client: cluster}, redisstate.HealthDegraded)
+}
+
+func TestRead_of_a_stopping_worker_while_one_master_is_down(t *testing.T) {
+	t.Parallel()
+	for name, want := range map[string]error{"first failed before the stop": nil, "first failed during the stop": redisstate.ErrUnavailable} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx, d := testContext(t), newPartialOutage(t)
+			conn, claim := degradedConn(ctx, t), converter.StorageDriverClaim{ClaimData: storeAndReadBack(t, d.Driver, payloadOf(10))}
+			d.waitingReads.TryAcquire(maxConcurrent)
+			if want != nil {
+				d.WorkerStops()
+			}
+			result := make(chan error, 1)
+			go func() {
+				_, err := d.readThroughOutages(ctx, conn, claim)
+				result <- err
+			}()
+			if want == nil {
+				// Even a weight of 0 is refused while the semaphore has a waiter.
+				testinfra.EventuallyContext(ctx, t, "the read waits for its turn", func() bool { return !d.waitingReads.TryAcquire(0) })
+				d.WorkerStops()
+				time.AfterFunc(minReadWait*3/2, func() { d.waitingReads.Release(maxConcurrent) })
+			}
+			if err := <-result; !errors.Is(err, want) || ctx.Err() != nil {
+				t.Errorf("got %v; want %v before the context is done", err, want)
 			}
 		})
 	}
