@@ -56,7 +56,14 @@ func startTLSProxy(t *testing.T, backend string, certPEM, keyPEM []byte, apiKey 
 	}
 	transport := &http.Transport{Protocols: new(http.Protocols)}
 	transport.Protocols.SetUnencryptedHTTP2(true)
-	t.Cleanup(transport.CloseIdleConnections)
+	// CloseIdleConnections would miss a connection on which a canceled request is still ending.
+	transport.DialContext = func(_ context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(t.Context(), network, address)
+		if err == nil {
+			context.AfterFunc(t.Context(), func() { _ = conn.Close() })
+		}
+		return conn, err
+	}
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: backend})
 	forward.Transport = transport
 
