@@ -9,8 +9,13 @@ import (
 	"time"
 
 	activitypb "go.temporal.io/api/activity/v1"
+	commonpb "go.temporal.io/api/common/v1"
+	enumspb "go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/serviceerror"
+	workflowpb "go.temporal.io/api/workflow/v1"
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
@@ -39,6 +44,55 @@ func TestBegin_of_a_retry_bounds_its_wait_for_a_throttled_server(t *testing.T) {
 				Begin(t.Context(), activity.Info{TaskToken: []byte(second.token)}, call)
 				if took := time.Since(f.began); took != test.want || !errors.Is(cause, f.rejection) {
 					t.Errorf("Begin took %v and reported %v; want %v and the server's error", took, cause, test.want)
+				}
+			})
+		})
+	}
+}
+
+// attemptServer reports which attempt is running.
+type attemptServer struct {
+	*fakeServer
+	attempt   int32
+	describes int
+}
+
+func (s *attemptServer) DescribeWorkflowExecution(
+	context.Context, *workflowservice.DescribeWorkflowExecutionRequest, ...grpc.CallOption,
+) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
+	s.describes++
+	pending := []*workflowpb.PendingActivityInfo{{Attempt: s.attempt, State: enumspb.PENDING_ACTIVITY_STATE_STARTED}}
+	return &workflowservice.DescribeWorkflowExecutionResponse{PendingActivities: pending}, nil
+}
+
+func TestBegin_of_an_outdated_task_leaves_the_options_to_later_attempts(t *testing.T) {
+	t.Parallel()
+	sent := options{startToClose: time.Minute, attempts: 4}
+	for name, test := range map[string]struct {
+		attempt, maximum int32 // at the server
+		wantDescribes    int
+		wantChange       bool
+	}{
+		"later attempts were requeued":   {attempt: 5, maximum: 6, wantDescribes: 1},
+		"an operator has added attempts": {attempt: 2, maximum: 6, wantDescribes: 1, wantChange: true},
+		"the task is up to date":         {attempt: 2, maximum: 4, wantChange: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				before := sent.lengthen(time.Minute, 0).withAttempts(test.maximum)
+				s := &attemptServer{fakeServer: &fakeServer{t: t, began: time.Now(), options: before}, attempt: test.attempt}
+				second := task{hasConnection: true, token: rand.Text(), attempt: 2, options: sent, started: s.began, scheduled: s.began}
+				c := newClock(second, &server{service: s, execution: &commonpb.WorkflowExecution{WorkflowId: "order"}})
+				clocks.Store(second.token, c)
+				defer c.forget()
+
+				Begin(t.Context(), activity.Info{TaskToken: []byte(second.token)}, Call{Known: true, Attempts: 3})
+				if (s.options != before) != test.wantChange || c.IsExtendable() != test.wantChange {
+					t.Errorf("the options went from %+v to %+v, and may change later: %t; want changes: %t", before, s.options, c.IsExtendable(), test.wantChange)
+				}
+				if s.describes != test.wantDescribes {
+					t.Errorf("got %d requests for the attempt's state; want %d", s.describes, test.wantDescribes)
 				}
 			})
 		})
