@@ -70,11 +70,13 @@ func TestBegin_of_an_outdated_task_leaves_the_options_to_later_attempts(t *testi
 	sent := options{startToClose: time.Minute, attempts: 4}
 	for name, test := range map[string]struct {
 		attempt, maximum int32 // at the server
+		omitsPolicy      bool
 		wantDescribes    int
 		wantChange       bool
 	}{
 		"later attempts were requeued":   {attempt: 5, maximum: 6, wantDescribes: 1},
 		"an operator has added attempts": {attempt: 2, maximum: 6, wantDescribes: 1, wantChange: true},
+		"the task has no retry policy":   {attempt: 2, maximum: 4, omitsPolicy: true, wantChange: true},
 		"the task is up to date":         {attempt: 2, maximum: 4, wantChange: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -83,11 +85,19 @@ func TestBegin_of_an_outdated_task_leaves_the_options_to_later_attempts(t *testi
 				before := sent.lengthen(time.Minute, 0).withAttempts(test.maximum)
 				s := &attemptServer{fakeServer: &fakeServer{t: t, began: time.Now(), options: before}, attempt: test.attempt}
 				second := task{hasConnection: true, token: rand.Text(), attempt: 2, options: sent, started: s.began, scheduled: s.began}
+				second.policy = &commonpb.RetryPolicy{MaximumAttempts: sent.attempts}
+				if test.omitsPolicy {
+					second.policy, second.options.attempts = nil, 0
+				}
 				c := newClock(second, &server{service: s, execution: &commonpb.WorkflowExecution{WorkflowId: "order"}})
 				clocks.Store(second.token, c)
 				defer c.forget()
 
-				Begin(t.Context(), activity.Info{TaskToken: []byte(second.token)}, Call{Known: true, Attempts: 3})
+				_, ctx := Begin(t.Context(), activity.Info{TaskToken: []byte(second.token)}, Call{Known: true, Attempts: 3})
+				synctest.Wait()
+				if isOutdated := test.attempt != second.attempt; (ctx.Err() != nil) != isOutdated {
+					t.Errorf("the attempt's context has the error %v; want it done: %t", ctx.Err(), isOutdated)
+				}
 				if (s.options != before) != test.wantChange || c.IsExtendable() != test.wantChange {
 					t.Errorf("the options went from %+v to %+v, and may change later: %t; want changes: %t", before, s.options, c.IsExtendable(), test.wantChange)
 				}
