@@ -81,12 +81,11 @@ func degradedConn(ctx context.Context, t *testing.T) *redisstate.Conn {
 	t.Helper()
 	healthy, failing := mini.Start(t), mini.Start(t)
 	failing.SetError("LOADING Redis is loading the dataset in memory")
-	cluster := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
-		return []redis.ClusterSlot{
-			{Start: 0, End: 99, Nodes: []redis.ClusterNode{{Addr: failing.Addr()}}},
-			{Start: 100, End: 16383, Nodes: []redis.ClusterNode{{Addr: healthy.Addr()}}},
-		}, nil
-	}})
+	slots := []redis.ClusterSlot{
+		{Start: 0, End: 99, Nodes: []redis.ClusterNode{{Addr: failing.Addr()}}},
+		{Start: 100, End: 16383, Nodes: []redis.ClusterNode{{Addr: healthy.Addr()}}},
+	}
+	cluster := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil }})
 	t.Cleanup(func() { _ = cluster.Close() })
 	return connInState(ctx, t, redisstate.Options{Client: cluster}, redisstate.HealthDegraded)
 }
