@@ -17,10 +17,11 @@ var Releases = map[string]string{
 	"0.11.0": "1592d3a6",
 	"0.12.0": "f67643bf",
 	"0.13.0": "d7fcb7ee",
+	"0.14.0": "c02b613f",
 }
 
 // LastRelease is the newest of Releases.
-const LastRelease = "0.13.0"
+const LastRelease = "0.14.0"
 
 // fleetWindow is how many minor releases before this version may run in one fleet with it.
 const fleetWindow = 3
