@@ -1,7 +1,7 @@
 // Package e2e has the end-to-end tests. They run the plugin with a real Temporal server and a real
 // redis-server, in one process and in several.
 //
-// The tests share these helpers:
+// The tests share these helpers, whose files have the prefix helper_:
 //
 //	fixture   a client with the plugin (setup), its workers and workflows
 //	calls     a workflow that only calls activities, and code for those
