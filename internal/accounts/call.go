@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/accounts/apirequest"
 	"github.com/compozy/temporal-redis/internal/accounts/pace"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
@@ -165,7 +166,7 @@ func (c *call) noteReset(in time.Duration) {
 // call first moves to that account. learn returns the cause of the rejection, if any, and the account's new state.
 func (c *call) learn(a answer, g grant) (verdict, state) {
 	update := correction{
-		answer: a, grant: &g, cost: c.cost, earlier: c.rejections, isDenial: isDenial(c.request, a.status), maxWait: c.transport.MaxWait,
+		answer: a, grant: &g, cost: c.cost, earlier: c.rejections, isDenial: apirequest.IsDenial(c.request, a.status), maxWait: c.transport.MaxWait,
 	}
 	if g.isProbe {
 		c.account.probes.noteProbe(c.request, a, g.after.Buckets)
@@ -206,7 +207,7 @@ func (c *call) learnFromError(g grant) {
 // request's earlier rejection instead, or an error if there was none.
 func (c *call) result(response *http.Response) (*http.Response, error) {
 	mayHaveExpired := c.request.Header.Get("Authorization") != "" && c.wait.lasted > mayExpireAfter && !c.wait.beganDenied
-	if !mayHaveExpired || !isDenial(c.request, response.StatusCode) {
+	if !mayHaveExpired || !apirequest.IsDenial(c.request, response.StatusCode) {
 		discard(c.rejection)
 		if response.StatusCode < http.StatusBadRequest {
 			c.caller.NoteReset(time.Time{})

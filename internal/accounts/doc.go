@@ -7,7 +7,7 @@
 //
 // call.go has these steps from top to bottom:
 //
-//	describe it        its account, and an estimate of its cost      request.go, credential.go, body.go, model.go, routes.go
+//	describe it        its account, and an estimate of its cost      request.go, routes.go, package apirequest
 //	wait in line       in its process, by priority and age           wait.go, line.go, deadline.go
 //	take its cost      from the stored limits, in one round trip     state.go, account.lua
 //	send it

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/compozy/temporal-redis/internal/accounts/apirequest"
 	"github.com/compozy/temporal-redis/internal/excerpt"
 )
 
@@ -73,18 +74,18 @@ type description struct {
 // instead.
 func describe(r *http.Request, owner string) description {
 	b := bodyOf(r)
-	use := modelUseOf(r, b)
+	use := apirequest.ModelUseOf(r, b)
 	host := strings.ToLower(r.URL.Host)
 	if owner == "" {
-		owner = credentialOf(r)
+		owner = apirequest.CredentialOf(r)
 	}
-	tokens := float64(b.textBytes) / bytesPerToken
+	tokens := float64(b.TextBytes) / apirequest.BytesPerToken
 	d := description{
-		key:          key{id: hash(host, owner, use.model), host: printable(host), model: printable(use.model)},
-		cost:         cost{requests: 1, input: tokens, inputAndOutput: tokens + b.maxOutput},
-		isRepeatable: use.isCall || isIdempotent(r),
+		key:          key{id: hash(host, owner, use.Model), host: printable(host), model: printable(use.Model)},
+		cost:         cost{requests: 1, input: tokens, inputAndOutput: tokens + b.MaxOutput},
+		isRepeatable: use.IsCall || isIdempotent(r),
 	}
-	if use.countsTokens {
+	if use.CountsTokens {
 		d.key, d.cost = d.key.of("count_tokens"), cost{requests: 1}
 	}
 	return d
@@ -92,8 +93,8 @@ func describe(r *http.Request, owner string) description {
 
 // bodyOf scans a copy of a request's body. If the request offers no copy through GetBody, only the body's length is
 // used.
-func bodyOf(r *http.Request) body {
-	unread := body{textBytes: max(r.ContentLength, 0)}
+func bodyOf(r *http.Request) apirequest.Body {
+	unread := apirequest.Body{TextBytes: max(r.ContentLength, 0)}
 	if !hasBody(r) || r.GetBody == nil {
 		return unread
 	}
@@ -101,7 +102,7 @@ func bodyOf(r *http.Request) body {
 	if err != nil {
 		return unread
 	}
-	b := scanBody(copied)
+	b := apirequest.ScanBody(copied)
 	_ = copied.Close()
 
 	// In Anthropic's and OpenAI's SDKs, GetBody may return the same reader as Body, after rewinding it. The scan has

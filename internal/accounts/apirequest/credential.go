@@ -1,4 +1,4 @@
-package accounts
+package apirequest
 
 import (
 	"maps"
@@ -14,9 +14,9 @@ var credentialHeaders = []string{
 	"Private-Token", "X-Auth-Token", "X-Auth-Key", "Ocp-Apim-Subscription-Key", "Stripe-Account", "X-Shopify-Access-Token",
 }
 
-// credentialOf returns all parts of a request that tell the service whose request it is. The result is secret, and must
+// CredentialOf returns all parts of a request that tell the service whose request it is. The result is secret, and must
 // only be stored as a hash.
-func credentialOf(r *http.Request) string {
+func CredentialOf(r *http.Request) string {
 	query := r.URL.Query()
 	parts := []string{signerOf(r.Header.Get("Authorization")), query.Get("key")}
 	for _, name := range credentialHeaders {
@@ -99,8 +99,8 @@ func signerOf(authorization string) string {
 	return authorization
 }
 
-// isDenial reports whether a response's status may mean that the request's token or signature has expired.
-func isDenial(r *http.Request, status int) bool {
+// IsDenial reports whether a response's status may mean that the request's token or signature has expired.
+func IsDenial(r *http.Request, status int) bool {
 	isOfAWS := strings.HasPrefix(r.Header.Get("Authorization"), "AWS4-")
 	return status == http.StatusUnauthorized || (status == http.StatusForbidden && isOfAWS)
 }

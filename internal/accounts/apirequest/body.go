@@ -1,4 +1,4 @@
-package accounts
+package apirequest
 
 import (
 	"bufio"
@@ -11,30 +11,31 @@ import (
 )
 
 const (
-	bytesPerToken = 4
+	// BytesPerToken is how many bytes of text count as one token in an estimate.
+	BytesPerToken = 4
 	// mediaBytes is the most bytes that an image, a sound or a file adds to the estimate of a request. It equals 1,600
 	// tokens, the cost of Anthropic's largest image. The length of base64 data says little about its tokens.
-	mediaBytes = 1600 * bytesPerToken
+	mediaBytes = 1600 * BytesPerToken
 	// keptBytes is how many bytes the scanner keeps from the beginning of each JSON string or number.
 	keptBytes = 128
 )
 
 var promptFields = []string{"messages", "prompt", "input", "inputs", "contents", "documents", "texts"}
 
-// body holds the facts from a request's JSON body that select its account and estimate its cost: the model, the amount
+// Body holds the facts from a request's JSON body that select its account and estimate its cost: the model, the amount
 // of text, and the limit on output tokens.
-type body struct {
+type Body struct {
 	model     string
 	hasPrompt bool // The body has one of the promptFields, which suggests a model call.
-	textBytes int64
-	maxOutput float64 // maxOutput is the value of max_tokens, or of a field with the same meaning.
+	TextBytes int64
+	MaxOutput float64 // MaxOutput is the value of max_tokens, or of a field with the same meaning.
 }
 
 var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 16<<10) }}
 
-// scanBody reads a JSON body in constant memory, whereas encoding/json would hold each string in memory. It does not
+// ScanBody reads a JSON body in constant memory, whereas encoding/json would hold each string in memory. It does not
 // validate the JSON. For a body that is not a JSON object, such as an upload, it returns the zero value.
-func scanBody(from io.Reader) body {
+func ScanBody(from io.Reader) Body {
 	r, _ := readers.Get().(*bufio.Reader)
 	r.Reset(from)
 	defer readers.Put(r)
@@ -46,11 +47,11 @@ func scanBody(from io.Reader) body {
 			break
 		}
 	}
-	return s.body
+	return s.Body
 }
 
 type scanner struct {
-	body
+	Body
 	r       *bufio.Reader
 	depth   int    // depth is the number of open objects and arrays.
 	isValue bool   // The previous token was a colon, so the current token is the value of a field.
@@ -67,7 +68,7 @@ func (s *scanner) next() bool {
 	if err != nil || (s.depth == 0 && c != '{') {
 		return false
 	}
-	s.textBytes++
+	s.TextBytes++
 	switch c {
 	case '{', '[':
 		s.depth++
@@ -116,7 +117,7 @@ func (s *scanner) readString() {
 	case isMedia(s.key, s.token):
 		length = min(length, mediaBytes)
 	}
-	s.textBytes += length
+	s.TextBytes += length
 }
 
 // isMedia reports whether a JSON field holds base64 data, such as an image. value is only the beginning of the field's
@@ -131,7 +132,7 @@ func isMedia(key, value []byte) bool {
 }
 
 // readNumber reads the rest of a number whose first digit was just read. If the number limits the request's output
-// tokens, readNumber stores it in maxOutput.
+// tokens, readNumber stores it in MaxOutput.
 func (s *scanner) readNumber(first byte) {
 	s.token = append(s.token[:0], first)
 	for len(s.token) < keptBytes {
@@ -140,7 +141,7 @@ func (s *scanner) readNumber(first byte) {
 			break
 		}
 		s.token = append(s.token, digit[0])
-		s.textBytes++
+		s.TextBytes++
 		_, _ = s.r.Discard(1) // Discard cannot fail, because Peek has buffered the byte.
 	}
 	if s.depth != 1 || !s.isValue {
@@ -150,6 +151,6 @@ func (s *scanner) readNumber(first byte) {
 	case "max_tokens", "max_completion_tokens", "max_output_tokens":
 		// The error is ignored, because ParseUint returns its maximum for a number that is too large.
 		tokens, _ := strconv.ParseUint(string(s.token), 10, 32)
-		s.maxOutput = float64(tokens)
+		s.MaxOutput = float64(tokens)
 	}
 }

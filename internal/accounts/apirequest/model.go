@@ -1,4 +1,4 @@
-package accounts
+package apirequest
 
 import (
 	"cmp"
@@ -26,30 +26,30 @@ var (
 	countingPath = regexp.MustCompile(`(?:/count[_-]tokens|countTokens|/responses/input_tokens)$`)
 )
 
-// modelUse holds the name of the AI model that a request is for, and whether the request calls the model or only counts
+// ModelUse holds the name of the AI model that a request is for, and whether the request calls the model or only counts
 // tokens. It is zero for a request to an API that has no models.
-type modelUse struct {
-	model        string
-	isCall       bool // The request is a model call, which changes nothing at the provider and is safe to repeat.
-	countsTokens bool // The request only counts tokens, which is free and has a separate limit.
+type ModelUse struct {
+	Model        string
+	IsCall       bool // The request is a model call, which changes nothing at the provider and is safe to repeat.
+	CountsTokens bool // The request only counts tokens, which is free and has a separate limit.
 }
 
-// modelUseOf takes the model from the request's path, or else from the body's field "model". Other APIs have such a
+// ModelUseOf takes the model from the request's path, or else from the body's field "model". Other APIs have such a
 // field too, for example for the model of a car. So the field counts only if the body also has a prompt, or if the path
 // is the path of a model call.
-func modelUseOf(r *http.Request, b body) modelUse {
+func ModelUseOf(r *http.Request, b Body) ModelUse {
 	path := r.URL.EscapedPath()
-	var use modelUse
+	var use ModelUse
 	if r.Method == http.MethodPost {
-		use.model = modelIn(path)
+		use.Model = modelIn(path)
 	}
-	if use.model == "" && b.model == "" {
+	if use.Model == "" && b.model == "" {
 		return use
 	}
-	use.countsTokens = countingPath.MatchString(path)
-	use.isCall = use.model != "" || use.countsTokens || generationPath.MatchString(path)
-	if use.isCall || b.hasPrompt {
-		use.model = cmp.Or(use.model, b.model)
+	use.CountsTokens = countingPath.MatchString(path)
+	use.IsCall = use.Model != "" || use.CountsTokens || generationPath.MatchString(path)
+	if use.IsCall || b.hasPrompt {
+		use.Model = cmp.Or(use.Model, b.model)
 	}
 	return use
 }
