@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	enumspb "go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/temporal"
 
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
@@ -184,3 +185,6 @@ func (w *waiter) comesAfter(a activitytask.Canceled) bool {
 func (w *waiter) timeLeftFor(c cancellation) time.Duration {
 	return min(c.Until.Sub(w.info.StartedTime), cancelGrace) - time.Since(w.requeuer.arrived)
 }
+
+// startToCloseTimeoutType is how a retry policy names the start-to-close timeout among its non-retryable errors.
+var startToCloseTimeoutType = "TemporalTimeout:" + enumspb.TIMEOUT_TYPE_START_TO_CLOSE.String()

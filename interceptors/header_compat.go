@@ -2,10 +2,8 @@ package interceptors
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
-	enumspb "go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
@@ -26,18 +24,12 @@ type original struct {
 	ScheduleToStart time.Duration `json:"schedule_to_start,omitempty"`
 	StartToClose    time.Duration `json:"start_to_close,omitempty"`
 	ScheduleToClose time.Duration `json:"schedule_to_close,omitempty"`
-	// TimeoutEnds is true if the retry policy makes start-to-close timeouts non-retryable.
-	TimeoutEnds bool `json:"timeout_ends,omitempty"`
 	// Locked is true if the activity runs under a lock.
 	Locked bool `json:"locked,omitempty"`
-	// Initial, Coefficient and Maximum are the retry policy's backoff settings, or 0 if they are not set.
-	Initial     time.Duration `json:"initial,omitempty"`
-	Coefficient float64       `json:"coefficient,omitempty"`
-	Maximum     time.Duration `json:"maximum,omitempty"`
+	// Initial and Maximum are the retry policy's backoff intervals, or 0 if they are not set.
+	Initial time.Duration `json:"initial,omitempty"`
+	Maximum time.Duration `json:"maximum,omitempty"`
 }
-
-// startToCloseTimeoutType is how a retry policy names the start-to-close timeout among its non-retryable errors.
-var startToCloseTimeoutType = "TemporalTimeout:" + enumspb.TIMEOUT_TYPE_START_TO_CLOSE.String()
 
 // originalOf returns the options of an activity that is about to be scheduled, for the header.
 func originalOf(given workflow.ActivityOptions, locked bool) *original {
@@ -48,10 +40,8 @@ func originalOf(given workflow.ActivityOptions, locked bool) *original {
 		ScheduleToStart: given.ScheduleToStartTimeout,
 		StartToClose:    given.StartToCloseTimeout,
 		ScheduleToClose: given.ScheduleToCloseTimeout,
-		TimeoutEnds:     slices.Contains(retry.NonRetryableErrorTypes, startToCloseTimeoutType),
 		Locked:          locked,
 		Initial:         retry.InitialInterval,
-		Coefficient:     retry.BackoffCoefficient,
 		Maximum:         retry.MaximumInterval,
 	}
 }

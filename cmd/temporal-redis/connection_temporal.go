@@ -87,11 +87,6 @@ func (c *connection) usesTemporalProfile() bool {
 	return c.temporalAddress == fromEnvironment || c.temporalProfile != ""
 }
 
-// dialTemporal returns a client for an address, without TLS or credentials.
-func dialTemporal(ctx context.Context, address, namespace string) (client.Client, error) {
-	return newTemporalClient(ctx, client.Options{HostPort: address, Namespace: namespace})
-}
-
 // newTemporalClient returns a client that connects when it is first used. Its connection is closed when ctx ends.
 func newTemporalClient(ctx context.Context, options client.Options) (client.Client, error) {
 	options.Logger = sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler))

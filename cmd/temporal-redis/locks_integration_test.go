@@ -173,7 +173,7 @@ func TestLocks_marks_the_holds_of_closed_workflows(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(stop)
-	temporal, err := dialTemporal(t.Context(), address, "default")
+	temporal, err := newTemporalClient(t.Context(), client.Options{HostPort: address})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -88,7 +88,7 @@ func startTLSProxy(t *testing.T, backend string, certPEM, keyPEM []byte, apiKey 
 // terminatedWorkflow starts and terminates a workflow whose id is not ASCII. Redis has it as running.
 func terminatedWorkflow(t *testing.T, address string, p *eventPublisher) (id string) {
 	t.Helper()
-	c, err := dialTemporal(t.Context(), address, "default")
+	c, err := newTemporalClient(t.Context(), client.Options{HostPort: address})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,15 +8,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// revision is sent for the CLI of versions 0.6.0 to 0.9.0, which assumes that a report without a revision comes from a
-// worker of version 0.5.0.
-const revision = 1
-
 // report is what a process stores about itself.
 type report struct {
-	Revision int              `json:"revision,omitempty"`
-	Process  string           `json:"process"`
-	Limits   map[string]usage `json:"limits"` // by ID.String; parseReport needs it to be the last field
+	Process string           `json:"process"`
+	Limits  map[string]usage `json:"limits"` // by ID.String; parseReport needs it to be the last field
 }
 
 // usage is what a process reports about one name.

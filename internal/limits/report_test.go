@@ -9,7 +9,7 @@ import (
 func TestParseReport_finds_each_name_as_a_full_decoding_does(t *testing.T) {
 	t.Parallel()
 	names := []string{"!", `!},"limit:a`, `,"limits":`, "<€>", "a", "ab", `z\`}
-	whole := report{Revision: revision, Process: `p,"limits":`, Limits: make(map[string]usage)}
+	whole := report{Process: `p,"limits":`, Limits: make(map[string]usage)}
 	for i, name := range names {
 		whole.Limits[namedID(name).String()] = usage{Waiters: i, Identities: []string{"limit:ab"}}
 	}

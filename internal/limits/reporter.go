@@ -155,7 +155,7 @@ func (r *Reporter) newReport() report {
 			limits[id.String()] = u
 		}
 	}
-	return report{Revision: revision, Process: r.process, Limits: limits}
+	return report{Process: r.process, Limits: limits}
 }
 
 func (t *tally) forgetReturnedWaiters(now time.Time) {

@@ -186,16 +186,6 @@ func checkSentinelsView(ctx context.Context, sentinel *redis.Client, primary *Se
 	return nil
 }
 
-// Settle waits until both replicas have the writes that the primary had at the time of the
-// call.
-func (s *Sentinel) Settle(ctx context.Context) error {
-	primary, err := s.Primary(ctx)
-	if err != nil {
-		return err
-	}
-	return primary.awaitReplicas(ctx, replicaCount)
-}
-
 // Failover lets the sentinels promote a replica while the primary runs, as an operator would.
 // It returns the new primary when the deployment is complete again.
 func (s *Sentinel) Failover(ctx context.Context) (*Server, error) {
@@ -214,15 +204,6 @@ func (s *Sentinel) Failover(ctx context.Context) (*Server, error) {
 		return nil, err
 	}
 	return promoted, s.awaitWhole(ctx, promoted)
-}
-
-// AwaitReplaced waits until another server than old is the primary, and the deployment is complete again.
-func (s *Sentinel) AwaitReplaced(ctx context.Context, old *Server) error {
-	after, err := s.awaitOther(ctx, old)
-	if err != nil {
-		return err
-	}
-	return s.awaitWhole(ctx, after)
 }
 
 // KillPrimary kills the primary with SIGKILL. It returns that server and the promoted replica.
