@@ -104,3 +104,27 @@ package interceptors
 //
 // To follow a wait, read activity_attempt.go, activity_waiter.go, activity_turnwait.go and activity_requeuer.go. The
 // clock and the slots are in internal/temporalapi/activitytask.
+
+// The files, by subject:
+//
+//	worker.go, client.go             NewWorker and NewClient, which create the interceptors
+//	options.go, policy.go, pause.go  the settings
+//	host.go                          what the interceptors need from package worker
+//	header*.go                       what a workflow sends with an activity
+//	workflow_*.go                    workflow code; WithLock is in workflow_named.go, and WithConfig in workflow_with.go
+//	ending.go                        the final event of a run
+//	activity_*.go                    what runs around an activity's code
+//	errortypes.go                    the types of the errors that Temporal gets
+//	namespace.go                     handles a worker whose Temporal namespace is not the plugin's
+//
+// Besides the steps above, an attempt has these parts:
+//
+//	activity_call.go           the data that all parts share
+//	activity_reporter.go       publishes statuses and progress
+//	activity_heartbeater.go    sends heartbeats during a wait
+//	activity_waitspans.go      records a span for each wait
+//	activity_lockkey.go        calls the user's functions that name locks
+//	activity_retry.go          makes a retry wait for Redis
+//	activity_storewaiter.go    makes the calls of the user's code to the stores wait for Redis
+//	activity_accountwaiter.go  manages the attempt while its HTTP requests wait in the Transport
+//	activity_hold*.go          acquires, checks and releases holds

@@ -85,3 +85,26 @@ package redisstate
 //
 // New configs take one round trip. Store.Set describes what overwriting costs, and what happens
 // with concurrent writers of an id.
+
+// The files, by subject:
+//
+//	options*.go, keyring.go  Options, their environment variables, and the encryption keys
+//	conn*.go                 Conn: creates the client, reports its health, and inspects the server's settings
+//	clusternode.go           the client for one node of a Cluster
+//	backend.go               the client, settings and telemetry that all stores share
+//	codec.go                 turns values into JSON and back
+//	cache*.go                Cache, for the rows of a database; package internal/statecache has its algorithm
+//	session*.go              the values that the activities of one run share
+//	counters*.go             counters and gauges
+//
+// These files implement configs:
+//
+//	interfaces.go      ConfigStore and the other interfaces of a store
+//	config.go, key.go  Entry, Config, Key and Ref
+//	store*.go          Store, which passes each call on to the files below
+//	reader.go          reads from the near cache (near.go) and from Redis
+//	source.go          loads the configs that are no longer in Redis
+//	writer*.go         writes configs, and keeps the previous version of an id
+//	index.go           lists the configs of each workflow
+//	extender.go        extends the TTLs of the configs that are read
+//	configkeys.go      works on the keys of configs without decoding their values

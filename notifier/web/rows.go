@@ -42,7 +42,8 @@ func (sent sentParts) update(now parts) (changed sentParts) {
 		}
 	}
 	for name, part := range now {
-		// This cannot fail: parts contain only strings, finite numbers, and times that were decoded from JSON.
+		// This cannot fail: parts contain only strings, finite numbers, and times. Each time was decoded from JSON, or
+		// comes from a status source's clock, so its year has the four digits that JSON's form requires.
 		text, _ := json.Marshal(part)
 		if !bytes.Equal(text, sent[name]) {
 			sent[name] = text

@@ -191,8 +191,8 @@ func ascending(members []member) bool {
 	return true
 }
 
-// rearrange reorders the object whose members start at out[first], to match the order of the slice members. For a large
-// object it only records the order, which appendSorted applies at the end.
+// rearrange puts the members of an object into the given order. The text of the members starts at out[first]. For a large
+// object, rearrange only records the order, which appendSorted applies at the end.
 func (w *writer) rearrange(first int, members []member) {
 	if len(w.out)-first > maxSortedInPlace {
 		// Copy with append. slices.Clone would make the caller's array escape to the heap, even for small objects.
