@@ -28,7 +28,7 @@ func startTrouble(t *testing.T, address string, env map[string]string) *worker.P
 		"translation": {Concurrency: 3}, "email": {Concurrency: 4}, "agents": {Concurrency: 8}, "pdf": {Concurrency: 16},
 	}
 	plugin := newPlugin(t, env, queues)
-	noError(t, plugin.PauseLimit(t.Context(), worker.LimitID{Kind: worker.QueueLimit, Name: "email"}, worker.LimitChange{By: "kim", For: time.Hour}))
+	must(t, plugin.PauseLimit(t.Context(), worker.LimitID{Kind: worker.QueueLimit, Name: "email"}, worker.LimitChange{By: "kim", For: time.Hour}))
 	start, _ := startCallWorkers(t, plugin, address, append([]string{"trouble"}, slices.Collect(maps.Keys(queues))...)...)
 
 	testinfra.Eventually(t, "the worker of gpu reports", func() bool {
@@ -36,7 +36,7 @@ func startTrouble(t *testing.T, address string, env map[string]string) *worker.P
 		return err == nil && slices.ContainsFunc(all, func(l worker.LimitStatus) bool { return l.Name == "gpu" })
 	})
 	stopGPU()
-	noError(t, gpu.Close(t.Context()))
+	must(t, gpu.Close(t.Context()))
 
 	for id, count := range map[string]int{"acme-reindex": 180, "globex-sync": 60, "initech-import": 25} {
 		start(id, calls{Count: count, Task: "embed", Queue: "embeddings", Lasts: 7 * time.Second, Tokens: 7000})
@@ -52,7 +52,7 @@ func startTrouble(t *testing.T, address string, env map[string]string) *worker.P
 
 func TestPage_names_each_cause_of_a_wait_and_one_click_shows_who_waits_and_how_long(t *testing.T) {
 	address, stop, err := devserver.Shared(t.Context())
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(stop)
 	url := redistest.Start(t).URL()
 	server := startServe(t, "--redis", url, "--temporal", address)
@@ -92,7 +92,7 @@ func TestPage_names_each_cause_of_a_wait_and_one_click_shows_who_waits_and_how_l
 	t.Run("twenty limits fit a screen", func(t *testing.T) {
 		for i := range 12 { // besides seven task queues and the account
 			id := worker.LimitID{Kind: worker.NamedLimit, Name: fmt.Sprint("tenant/", i)}
-			noError(t, plugin.SetLimit(t.Context(), id, worker.Limit{Concurrency: 3}, worker.LimitChange{By: "alex"}))
+			must(t, plugin.SetLimit(t.Context(), id, worker.Limit{Concurrency: 3}, worker.LimitChange{By: "alex"}))
 		}
 		page := &tab{t, browser.ctx, timeout}
 		page.setViewport(desktop, 900, "light")

@@ -24,6 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/mockprovider"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -95,16 +96,9 @@ func newPlugin(t *testing.T, env map[string]string, queueLimits map[string]worke
 		Environment: func(name string) (string, bool) { return env[name], env[name] != "" },
 		QueueLimits: queueLimits, Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 	})
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(func() { _ = plugin.Close(context.Background()) })
 	return plugin
-}
-
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // startCallWorkers starts workers for runCalls on task queues. Workflows start on the first.
@@ -114,7 +108,7 @@ func startCallWorkers(t *testing.T, plugin *worker.Plugin, address string, queue
 		HostPort: address, Plugins: []client.Plugin{plugin}, ConnectionOptions: devserver.Connection(),
 		Logger: log.NewStructuredLogger(slog.New(slog.DiscardHandler)),
 	})
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(c.Close)
 	var workers []sdkworker.Worker
 	stop = sync.OnceFunc(func() {
@@ -131,18 +125,18 @@ func startCallWorkers(t *testing.T, plugin *worker.Plugin, address string, queue
 			w.RegisterWorkflow(runCalls)
 		}
 		w.RegisterActivity(call)
-		noError(t, w.Start())
+		must(t, w.Start())
 		workers = append(workers, w)
 	}
 	return func(id string, input calls) {
 		_, err := c.ExecuteWorkflow(t.Context(), client.StartWorkflowOptions{ID: id, TaskQueue: queues[0]}, runCalls, input)
-		noError(t, err)
+		must(t, err)
 	}, stop
 }
 
 func TestPage_shows_the_bottleneck_its_queue_and_its_users(t *testing.T) {
 	address, stop, err := devserver.Shared(t.Context())
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(stop)
 	env := map[string]string{"REDIS_URL": redistest.Start(t).URL(), "REDIS_LOCK_URLS": redistest.Start(t).URL()}
 	for name, value := range env {
@@ -179,8 +173,8 @@ func TestPage_shows_the_bottleneck_its_queue_and_its_users(t *testing.T) {
 
 	page.click(`[data-key="queue:anthropic"] .summary`)
 	queue, named := worker.LimitID{Kind: worker.QueueLimit, Name: "anthropic"}, worker.LimitID{Kind: worker.NamedLimit, Name: "smtp"}
-	noError(t, plugin.SetLimit(t.Context(), queue, worker.Limit{Concurrency: 7}, worker.LimitChange{By: "alex", For: time.Hour}))
-	noError(t, plugin.PauseLimit(t.Context(), named, worker.LimitChange{By: "kim"}))
+	must(t, plugin.SetLimit(t.Context(), queue, worker.Limit{Concurrency: 7}, worker.LimitChange{By: "alex", For: time.Hour}))
+	must(t, plugin.PauseLimit(t.Context(), named, worker.LimitChange{By: "kim"}))
 	page.waitForText("#limits article", "Paused")
 	page.waitForText(".open", "Concurrency set to 7 (5 in the code) by alex at ")
 	page.waitForText(".open .permits", "7 / 7")
@@ -211,19 +205,21 @@ func (b *tab) waitForBacklog(selector, pattern string, waiting int) {
 func (s *scene) fillLimit(t *testing.T, name string, permits, waiters int) {
 	t.Helper()
 	locks, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Locks(t.Context())
-	noError(t, err)
+	must(t, err)
 	for range permits {
 		_, err := locks.Acquire(t.Context(), name, locking.WithPlaces(permits))
-		noError(t, err)
+		must(t, err)
 	}
 	space, err := keys.NewSpace(keys.NamespaceFor("default"), "")
-	noError(t, err)
+	must(t, err)
 	view := limits.NewView(s.redis.Client(t), space, "worker", slog.New(slog.DiscardHandler))
 	t.Cleanup(func() { _ = view.Close(context.Background()) })
 	id := limits.ID{Kind: limits.Named, Name: name}
 	_, err = view.Read(t.Context(), id, limits.Values{Concurrency: permits})
-	noError(t, err)
+	must(t, err)
 	for i := range waiters {
 		view.Reporter().CountWaiter(id, fmt.Sprint(i), s.began.Add(-4*time.Minute))
 	}
 }
+
+var must = testinfra.Must

@@ -21,7 +21,7 @@ func TestPage_says_why_it_cannot_reconnect(t *testing.T) {
 	s.start("order", "Order", "", 1)
 	s.flush()
 	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
-	noError(t, err)
+	must(t, err)
 	var status atomic.Int32 // of rejections
 	live, err := web.NewHandler(hub, web.Options{Authorize: func(*http.Request, string) error {
 		if status.Load() != 0 {
@@ -29,7 +29,7 @@ func TestPage_says_why_it_cannot_reconnect(t *testing.T) {
 		}
 		return nil
 	}})
-	noError(t, err)
+	must(t, err)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/login" {
 			return
@@ -58,7 +58,7 @@ func TestPage_and_recipe_recover_from_an_outage_behind_Authorize(t *testing.T) {
 	order := s.start("order", "Order", "", 1)
 	s.flush()
 	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
-	noError(t, err)
+	must(t, err)
 	var isDown atomic.Bool
 	var failedChecks atomic.Int32 // the recipe requests /workflow after each error response
 	live, err := web.NewHandler(hub, web.Options{Authorize: func(r *http.Request, _ string) error {
@@ -70,11 +70,11 @@ func TestPage_and_recipe_recover_from_an_outage_behind_Authorize(t *testing.T) {
 		}
 		return nil
 	}})
-	noError(t, err)
+	must(t, err)
 	server := httptest.NewServer(http.StripPrefix("/live", live))
 	t.Cleanup(server.Close)
 	recipe, err := os.ReadFile("../examples/service/watch.js")
-	noError(t, err)
+	must(t, err)
 	page := openPage(t, server.URL+"/live/?workflow=order")
 	page.run(string(recipe) + `watch('order', event => { window.last = event.status }).catch(() => { window.last = 'rejected' })`)
 	page.waitUntil(`window.last === 'RUNNING'`)

@@ -18,7 +18,7 @@ func TestLease_takes_one_round_trip_each_way(t *testing.T) {
 	t.Parallel()
 	client := redistest.Shared(t).Client(t)
 	var trips atomic.Int64 // INFO included
-	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		trips.Add(1)
 		return send(ctx, cmds)
 	}))

@@ -66,7 +66,7 @@ func TestLease_is_not_lost_to_what_a_connection_without_the_hooks_finds(t *testi
 	servers := startMasters(t, 2)
 	client, routedTo := dial(t, servers[0].Addr()), dial(t, servers[1].Addr())
 	link := addLink(routedTo)
-	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, _ redis.ProcessPipelineHook) error {
+	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, _ redis.ProcessPipelineHook) error {
 		pipe := routedTo.Pipeline()
 		for _, cmd := range cmds {
 			_ = pipe.Process(ctx, cmd)

@@ -156,7 +156,7 @@ func TestHoldersDoesNotReadEachPermitOfAHugeLimit(t *testing.T) {
 	t.Cleanup(func() { _ = client.Close() })
 	const maxReads = 2 * maxCountedPermits // the batch with the hold, and a free one
 	reads := 0
-	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		if cmds[0].Name() == "get" {
 			reads += len(cmds)
 		}
@@ -317,7 +317,7 @@ func TestHoldReleaseWakesAWaiterOnlyIfItFreesSomething(t *testing.T) {
 	client := dial(t, s[0].Addr())
 	var scripts int
 	var woken []any // the queues
-	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		switch cmds[0].Name() {
 		case "evalsha":
 			scripts++

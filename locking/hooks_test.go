@@ -8,25 +8,12 @@ import (
 	"syscall"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// commandHook is called instead of sending a pipeline or a single command.
-type commandHook func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error
-
-func (commandHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (h commandHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		return h(ctx, []redis.Cmder{cmd}, func(ctx context.Context, _ []redis.Cmder) error { return next(ctx, cmd) })
-	}
-}
-
-func (h commandHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error { return h(ctx, cmds, next) }
-}
-
 // failCommand replaces the reply to each command of this name with an error.
-func failCommand(name string, reply error) commandHook {
+func failCommand(name string, reply error) redistest.Hook {
 	return func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		err := send(ctx, cmds)
 		for _, cmd := range cmds {
@@ -61,7 +48,7 @@ const (
 // addLink makes all commands of a client pass a new link.
 func addLink(client redis.UniversalClient) *link {
 	l := new(link)
-	client.AddHook(commandHook(l.pass))
+	client.AddHook(redistest.Hook(l.pass))
 	return l
 }
 

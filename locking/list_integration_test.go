@@ -82,7 +82,7 @@ func namesOf(held []Held) (names []string) {
 
 // afterScanStep calls do after each reply to a SCAN.
 func afterScanStep(client redis.UniversalClient, do func(ctx context.Context)) {
-	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		err := send(ctx, cmds)
 		if cmds[0].Name() == "scan" {
 			do(ctx)

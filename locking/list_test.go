@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestList_fails_if_it_cannot_read_a_lock(t *testing.T) {
@@ -23,7 +24,7 @@ func TestList_fails_if_it_cannot_read_a_lock(t *testing.T) {
 func TestList_omits_a_lock_that_is_released_after_the_scan_has_found_it(t *testing.T) {
 	t.Parallel()
 	var lease *Lease
-	m, _ := openEmbedded(t, commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	m, _ := openEmbedded(t, redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		err := send(ctx, cmds)
 		if cmds[0].Name() == "scan" {
 			return cmp.Or(err, lease.Release(ctx))
@@ -55,7 +56,7 @@ func TestList_describes_the_holder_that_most_masters_have(t *testing.T) {
 
 func TestList_does_not_take_a_lost_connection_for_a_denial_of_CLIENT_LIST(t *testing.T) {
 	t.Parallel()
-	m, _ := openEmbedded(t, commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	m, _ := openEmbedded(t, redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		if cmds[0].Name() == "client" && cmds[0].Args()[1] == "list" {
 			return io.EOF
 		}

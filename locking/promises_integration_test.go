@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
@@ -97,7 +98,7 @@ func TestPromise_fencing_tokens_rise_after_a_flush_although_a_process_read_the_c
 }
 
 // delayClockReplies delays the replies to the pipeline of queryProcess.
-func delayClockReplies(delay time.Duration) commandHook {
+func delayClockReplies(delay time.Duration) redistest.Hook {
 	return func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		err := send(ctx, cmds)
 		if cmds[0].Name() == "info" {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestRenewer_uses_its_spare_client_for_a_while_after_a_connection_has_failed(t *testing.T) {
@@ -51,7 +53,7 @@ func TestRenewal_has_the_deadline_of_its_caller_on_each_master(t *testing.T) {
 	l := e.acquire()
 	deadlines := make([]time.Time, len(e.masters))
 	for i, m := range e.masters {
-		m.client.AddHook(commandHook(func(ctx context.Context, _ []redis.Cmder, _ redis.ProcessPipelineHook) error {
+		m.client.AddHook(redistest.Hook(func(ctx context.Context, _ []redis.Cmder, _ redis.ProcessPipelineHook) error {
 			deadlines[i], _ = ctx.Deadline()
 			return context.DeadlineExceeded
 		}))

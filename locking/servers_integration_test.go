@@ -182,7 +182,7 @@ func firstWaiting(t *testing.T, m *Manager, opts ...Option) (told Waiting) {
 // countRoundTrips counts the round trips of a client from now on, except those for INFO.
 func countRoundTrips(client redis.UniversalClient) *atomic.Int64 {
 	trips := new(atomic.Int64)
-	client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		if cmds[0].Name() != "info" {
 			trips.Add(1)
 		}

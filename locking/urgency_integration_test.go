@@ -126,7 +126,7 @@ func TestWaiter_keeps_the_wake_up_that_no_urgent_process_takes(t *testing.T) {
 	must(t, home.client.Do(ctx, "zadd", w.keys.queue, 1, 1, 2, 2).Err())
 
 	var roundTrips atomic.Int32
-	home.client.AddHook(commandHook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	home.client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 		if name := cmds[0].Name(); name == "zadd" || name == "zrem" {
 			roundTrips.Add(1)
 		}

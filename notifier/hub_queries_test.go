@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
@@ -85,31 +86,25 @@ func TestActive_leaves_out_a_workflow_whose_end_was_published_before_its_task(t 
 	}
 }
 
-// beforeCommand calls a function once before a pipeline that begins with a command.
-type beforeCommand struct {
-	commands
-	name string
-	do   func()
-}
-
-func (b *beforeCommand) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		if do := b.do; do != nil && cmds[0].Name() == b.name {
-			b.do = nil
-			do()
+// beforeCommand returns a hook that calls do once, before a pipeline that begins with a command.
+func beforeCommand(name string, do func()) redis.Hook {
+	var once sync.Once
+	return redistest.OnPipeline(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		if cmds[0].Name() == name {
+			once.Do(do)
 		}
-		return next(ctx, cmds)
-	}
+		return send(ctx, cmds)
+	})
 }
 
 func TestActive_leaves_out_a_workflow_that_ends_while_its_task_is_listed(t *testing.T) {
 	t.Parallel()
 	server, client := embedded(t)
 	ofWorkflow := openPublisher(t, clientOf(t, server), PublisherOptions{})
-	client.AddHook(&beforeCommand{name: "zadd", do: func() {
+	client.AddHook(beforeCommand("zadd", func() {
 		mustPublish(t, ofWorkflow, final("w", "", StatusSuccess))
 		mustFlush(t, ofWorkflow)
-	}})
+	}))
 	ofActivity := openPublisher(t, client, PublisherOptions{})
 	for _, publish := range []string{"before the end", "after the end"} {
 		mustPublish(t, ofActivity, status("w", publish, 1, StatusRunning))

@@ -18,13 +18,13 @@ func TestLog_stays_whole_and_readable_while_its_slot_moves(t *testing.T) {
 	t.Cleanup(func() { _ = client.Close() })
 	p, h := openPublisher(t, client, PublisherOptions{}), openHub(t, client, SubscriberOptions{})
 	want := publishRunning(t, p, 0, 10)
-	noError(t, p.Flush(ctx))
+	must(t, p.Flush(ctx))
 	master, err := client.MasterForKey(ctx, "workflow:w")
-	noError(t, err)
+	must(t, err)
 	slot, err := cluster.Slot(ctx, "workflow:w")
-	noError(t, err)
+	must(t, err)
 	migration, err := cluster.BeginMigration(ctx, slot)
-	noError(t, err)
+	must(t, err)
 
 	logs := masterLogs{log: p.sink.(*eventLog), master: master}
 	neighbor := "n"
@@ -32,9 +32,9 @@ func TestLog_stays_whole_and_readable_while_its_slot_moves(t *testing.T) {
 		neighbor += "n"
 	}
 	_, err = p.Append(ctx, status(neighbor, "a", 1, StatusRunning))
-	noError(t, err)
+	must(t, err)
 	both, err := logs.Inspect(ctx, []string{"w", neighbor})
-	noError(t, err)
+	must(t, err)
 	if packed, err := logs.Pack(ctx, both); len(packed) != 1 || packed[0].WorkflowID != neighbor {
 		t.Errorf("packed %v, %v; want only the log in the other slot", packed, err)
 	}
@@ -44,11 +44,11 @@ func TestLog_stays_whole_and_readable_while_its_slot_moves(t *testing.T) {
 			t.Errorf("after %d keys have moved: got %d events, %v; want 10", moved, len(events), err)
 		}
 		_, err := migration.Move(ctx, 1)
-		noError(t, err)
+		must(t, err)
 		if moved == 0 {
 			want = append(want, publishRunning(t, p, 10, 20)...) // they wait until one master has all keys
 		}
 	}
-	noError(t, migration.Finish(ctx))
+	must(t, migration.Finish(ctx))
 	expect(t, receive(t, mustSubscribe(t, h, "w", FromStart()), len(want)), want)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func cacheWithLoad[T any](t *testing.T, o Options, load func() T) *Cache[T] {
@@ -109,23 +110,13 @@ func TestCache_read_that_is_sent_again_does_not_restore_a_deleted_guard(t *testi
 }
 
 // alwaysStale replies in place of Redis, with one guard and no valid state. It does no I/O, so it works with synctest.
-type alwaysStale struct{}
-
-func (alwaysStale) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (alwaysStale) ProcessHook(redis.ProcessHook) redis.ProcessHook {
-	return func(context.Context, redis.Cmder) error { return nil }
-}
-
-func (alwaysStale) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(_ context.Context, cmds []redis.Cmder) error {
-		for _, cmd := range cmds {
-			if get, isGet := cmd.(*redis.StringCmd); isGet {
-				get.SetVal("guard")
-			}
+func alwaysStale(_ context.Context, cmds []redis.Cmder, _ redis.ProcessPipelineHook) error {
+	for _, cmd := range cmds {
+		if get, isGet := cmd.(*redis.StringCmd); isGet {
+			get.SetVal("guard")
 		}
-		return nil
 	}
+	return nil
 }
 
 type writeOnlyCodec struct{ stdCodec }
@@ -136,7 +127,7 @@ func TestCache_callers_share_a_load_unless_they_cannot_decode_its_state(t *testi
 	t.Parallel()
 	const callers, state = 3, 42
 	client := newClientAt(t, unusedAddress(t))
-	client.AddHook(alwaysStale{})
+	client.AddHook(redistest.Hook(alwaysStale))
 	for codec, wantLoads := range map[Codec]int32{stdCodec{}: 1, writeOnlyCodec{}: callers} {
 		synctest.Test(t, func(t *testing.T) {
 			var loads atomic.Int32

@@ -7,6 +7,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -14,20 +15,7 @@ import (
 // closingProxy returns the address of a proxy that closes each connection without a reply. It calls first before that.
 func closingProxy(t *testing.T, first func(net.Conn)) string {
 	t.Helper()
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	must(t, err)
-	t.Cleanup(func() { _ = listener.Close() })
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			first(conn)
-			_ = conn.Close()
-		}
-	}()
-	return listener.Addr().String()
+	return loopback.Serve(t, first).Addr().String()
 }
 
 func TestCheck_names_a_proxy_as_a_cause_of_a_closed_connection(t *testing.T) {

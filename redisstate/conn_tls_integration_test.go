@@ -52,23 +52,15 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 			test.o.DialTimeout = cmp.Or(test.o.DialTimeout, time.Minute)
 			test.o.ReadTimeout, test.o.WriteTimeout = time.Minute, time.Minute
 			conn, _ := newConn(t, test.o)
-			conn.Client().AddHook(withoutDeadline{})
+			conn.Client().AddHook(redistest.OnCommand(withoutDeadline))
 			wantRemedy(t, conn.Check(t.Context()), test.want, test.message)
 		})
 	}
 }
 
-// withoutDeadline is a hook that frees commands from the deadlines of their contexts.
-type withoutDeadline struct{}
-
-func (withoutDeadline) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (withoutDeadline) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error { return next(context.WithoutCancel(ctx), cmd) }
-}
-
-func (withoutDeadline) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
+// withoutDeadline frees a command from the deadline of its context.
+func withoutDeadline(ctx context.Context, cmd redis.Cmder, send redis.ProcessHook) error {
+	return send(context.WithoutCancel(ctx), cmd)
 }
 
 // install writes a server's certificate, key and authority over the files of a client, with a byte-order mark.

@@ -158,53 +158,47 @@ func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 // a session and a counter.
 func useEveryFeature(ctx context.Context, t *testing.T, plugin *worker.Plugin, c client.Client) {
 	t.Helper()
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	hub, err := plugin.Subscriber(ctx)
-	must(err)
+	must(t, err)
 	events, err := hub.Subscribe(ctx, "note-1")
-	must(err)
+	must(t, err)
 	store, err := plugin.Store(ctx)
-	must(err)
+	must(t, err)
 	refs, err := store.Set(ctx, redisstate.Entry{ID: "note-1/text", Workflow: "note-1", Value: note{"hello"}})
-	must(err)
+	must(t, err)
 	run, err := c.ExecuteWorkflow(ctx, client.StartWorkflowOptions{ID: "note-1", TaskQueue: "notes"}, critical, refs[0])
-	must(err)
-	must(run.Get(ctx, nil))
+	must(t, err)
+	must(t, run.Get(ctx, nil))
 	for event := range events.Events() {
 		if event.EndsWorkflow() {
 			events.Close()
 		}
 	}
 	_, err = store.Delete(ctx, redisstate.ID("note-1/text"))
-	must(err)
+	must(t, err)
 
 	redis, options, err := plugin.Redis(ctx)
-	must(err)
+	must(t, err)
 	states, err := redisstate.NewCache(redis, redisstate.CacheOptions[note]{
 		Kind: "note", Load: func(context.Context, string) (note, error) { return note{"loaded"}, nil },
 	}, options)
-	must(err)
+	must(t, err)
 	_, err = states.Get(ctx, "1")
-	must(err)
-	must(states.Change(ctx, []string{"1"}, func(context.Context) (map[string]note, error) { return map[string]note{"1": {"changed"}}, nil }))
-	must(states.Close())
+	must(t, err)
+	must(t, states.Change(ctx, []string{"1"}, func(context.Context) (map[string]note, error) { return map[string]note{"1": {"changed"}}, nil }))
+	must(t, states.Close())
 
 	sessions, err := plugin.Sessions(ctx)
-	must(err)
+	must(t, err)
 	session, err := sessions.Open("note-1")
-	must(err)
-	must(session.Set(ctx, "amount", 12))
+	must(t, err)
+	must(t, session.Set(ctx, "amount", 12))
 	_, err = session.Get(ctx, "amount")
-	must(err)
+	must(t, err)
 	counters, err := plugin.Counters(ctx)
-	must(err)
+	must(t, err)
 	_, err = counters.Incr(ctx, "notes", 1)
-	must(err)
+	must(t, err)
 }
 
 // wantOnlyCommandsThatDoctorChecks compares the commands that a server has got with the list of doctor.

@@ -9,20 +9,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/health"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// distantServer is a hook that responds to each command after a round trip.
-type distantServer time.Duration
-
-func (distantServer) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (distantServer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (s distantServer) ProcessHook(redis.ProcessHook) redis.ProcessHook {
-	return func(context.Context, redis.Cmder) error {
-		<-time.After(time.Duration(s))
+// distantServer returns a hook that responds to each command after a round trip.
+func distantServer(roundTrip time.Duration) redistest.OnCommand {
+	return func(context.Context, redis.Cmder, redis.ProcessHook) error {
+		<-time.After(roundTrip)
 		return nil
 	}
 }

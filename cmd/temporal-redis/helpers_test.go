@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -187,3 +188,5 @@ func lookupIn(env map[string]string) lookup {
 		return value, ok
 	}
 }
+
+var must = testinfra.Must

@@ -56,17 +56,10 @@ type fleet struct {
 func newFleet(t *testing.T) *fleet {
 	t.Helper()
 	address, stop, err := devserver.Shared(t.Context())
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(stop)
 	server := redistest.Start(t, redistest.WithACLFile(workerOf040), documentedUser(t, "viewer"), documentedUser(t, "oncall"))
 	return &fleet{t: t, redis: server, temporal: address, name: rand.Text()}
-}
-
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func (f *fleet) env(user string) map[string]string {
@@ -84,9 +77,9 @@ func (f *fleet) startWorker() (stop func()) {
 		o.QueueLimits = map[string]worker.Limit{f.name: {Concurrency: f.queueLimit}}
 	}
 	plugin, err := worker.NewPlugin(o)
-	noError(f.t, err)
+	must(f.t, err)
 	c, err := client.Dial(client.Options{HostPort: f.temporal, Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin}})
-	noError(f.t, err)
+	must(f.t, err)
 	w := sdkworker.New(c, f.name, sdkworker.Options{
 		DeadlockDetectionTimeout: time.Minute, WorkerStopTimeout: time.Minute,
 		// This is also the timeout of a heartbeat's request, after which the SDK cancels the activity.
@@ -94,7 +87,7 @@ func (f *fleet) startWorker() (stop func()) {
 	})
 	w.RegisterWorkflow(runBatch)
 	w.RegisterActivityWithOptions(withHeartbeats(f.code), activity.RegisterOptions{Name: "call"})
-	noError(f.t, w.Start())
+	must(f.t, w.Start())
 	f.client, f.plugin = c, plugin
 
 	stop = sync.OnceFunc(func() {
@@ -141,7 +134,7 @@ func runBatch(ctx workflow.Context, b batch) (err error) {
 func (f *fleet) start(b batch) (workflowID string) {
 	f.t.Helper()
 	run, err := f.client.ExecuteWorkflow(f.t.Context(), client.StartWorkflowOptions{TaskQueue: f.name}, runBatch, b)
-	noError(f.t, err)
+	must(f.t, err)
 	return run.GetID()
 }
 
@@ -185,11 +178,11 @@ func (f *fleet) until(what string, holds func() bool) {
 func (f *fleet) untilWorkersUse(workers, concurrency int) {
 	f.t.Helper()
 	viewer, err := worker.NewPlugin(worker.Options{Environment: lookupIn(f.env("viewer")), Registerer: prometheus.NewRegistry()})
-	noError(f.t, err)
+	must(f.t, err)
 	defer func() { _ = viewer.Close(context.Background()) }()
 	f.until("the workers know the limit", func() bool {
 		all, err := viewer.Limits(f.t.Context())
-		noError(f.t, err)
+		must(f.t, err)
 		knowing := 0
 		for _, limit := range all {
 			for _, w := range limit.Workers {
@@ -205,7 +198,7 @@ func (f *fleet) untilWorkersUse(workers, concurrency int) {
 func (f *fleet) limitLines(flags string) (lines []limitLine) {
 	f.t.Helper()
 	out, _ := f.as("viewer", "limits --json "+flags)
-	noError(f.t, json.Unmarshal([]byte(out), &lines))
+	must(f.t, json.Unmarshal([]byte(out), &lines))
 	return lines
 }
 
@@ -216,9 +209,9 @@ func (f *fleet) countedTwice(workflowID string) int {
 	queue, err := f.client.WorkflowService().DescribeTaskQueue(f.t.Context(), &workflowservice.DescribeTaskQueueRequest{
 		Namespace: "default", TaskQueue: &taskqueue.TaskQueue{Name: f.name}, TaskQueueType: enumspb.TASK_QUEUE_TYPE_ACTIVITY, ReportStats: true,
 	})
-	noError(f.t, err)
+	must(f.t, err)
 	run, err := f.client.DescribeWorkflowExecution(f.t.Context(), workflowID, "")
-	noError(f.t, err)
+	must(f.t, err)
 	excess := int(queue.GetStats().GetApproximateBacklogCount())
 	for _, pending := range run.GetPendingActivities() {
 		if pending.GetState() == enumspb.PENDING_ACTIVITY_STATE_SCHEDULED {
@@ -333,7 +326,7 @@ func TestLimits_overrides_and_pauses_apply_to_all_workers_and_survive_them(t *te
 			close(g.finish)
 			soon, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			noError(t, f.client.GetWorkflow(soon, workflowID, "").Get(soon, nil))
+			must(t, f.client.GetWorkflow(soon, workflowID, "").Get(soon, nil))
 			f.wantNothingDenied()
 		})
 	}
@@ -360,9 +353,9 @@ func TestLimits_warns_of_unknown_names_and_old_workers_and_asks_for_the_kind(t *
 	}
 
 	manager, err := f.plugin.Locks(t.Context())
-	noError(t, err)
+	must(t, err)
 	_, err = manager.Acquire(t.Context(), f.name, locking.WithPlaces(2)) // as version 0.4.0 does
-	noError(t, err)
+	must(t, err)
 	if _, errs := f.as("oncall", "limits set NAME 1 --kind limit"); !strings.Contains(errs, "0.4.0") {
 		t.Errorf("got %q; want a warning of old workers", errs)
 	}
@@ -415,7 +408,7 @@ func TestLocksRelease_cancels_the_holder_and_the_next_has_a_higher_fencing_token
 	}
 
 	_, err := answer("y\n")
-	noError(t, err)
+	must(t, err)
 	f.until("the next holder runs, and the first is canceled", func() bool { return len(fences) == 1 && len(causes) == 1 })
 	next, cause := <-fences, <-causes
 	if next <= first || !errors.Is(cause, locking.ErrLost) {
@@ -444,7 +437,7 @@ func TestViewer_can_watch_everything_and_change_nothing(t *testing.T) {
 	_, address, _ := strings.Cut(strings.TrimSpace(served.line(t)), " at ")
 	for _, path := range []string{"/readyz", "/"} {
 		response, err := http.Get(address + path)
-		noError(t, err)
+		must(t, err)
 		_ = response.Body.Close()
 		if response.StatusCode != http.StatusOK {
 			t.Errorf("got %s for %s", response.Status, path)

@@ -47,11 +47,11 @@ func TestCommands_tell_a_pause_from_dead_workers_and_point_out_a_poller_without_
 
 	quiet := sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler))
 	c, err := client.Dial(client.Options{HostPort: f.temporal, Identity: "forgot-the-plugin", Logger: quiet})
-	noError(t, err)
+	must(t, err)
 	defer c.Close()
 	unlimited := sdkworker.New(c, f.name, sdkworker.Options{DisableWorkflowWorker: true})
 	unlimited.RegisterActivity(g.run)
-	noError(t, unlimited.Start())
+	must(t, unlimited.Start())
 	defer unlimited.Stop()
 	f.until("the poller is pointed out", func() bool {
 		return slices.Equal(f.limitLines("--temporal " + f.temporal)[0].Unlimited, []string{"forgot-the-plugin"})

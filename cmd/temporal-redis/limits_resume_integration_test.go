@@ -68,6 +68,6 @@ func TestLimitsResume_ends_the_pause_of_an_account(t *testing.T) {
 	}
 	soon, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	noError(t, f.client.GetWorkflow(soon, workflowID, "").Get(soon, nil))
+	must(t, f.client.GetWorkflow(soon, workflowID, "").Get(soon, nil))
 	f.wantNothingDenied()
 }

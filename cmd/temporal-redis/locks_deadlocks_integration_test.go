@@ -105,10 +105,10 @@ func startHolds(t *testing.T, o worker.Options, holds int, workflows map[string]
 	o.Policies = map[string]interceptors.Policy{"critical": interceptors.Critical}
 	o.LockKey = func(activity.Info) (string, error) { return lockOfPolicy, nil }
 	plugin, err := worker.NewPlugin(o)
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(func() { _ = plugin.Close(context.Background()) })
 	f.client, err = client.Dial(client.Options{HostPort: f.temporal, Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin}})
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(f.client.Close)
 	w := sdkworker.New(f.client, f.name, sdkworker.Options{DeadlockDetectionTimeout: time.Minute})
 	w.RegisterWorkflow(runHoldSteps)
@@ -120,19 +120,19 @@ func startHolds(t *testing.T, o worker.Options, holds int, workflows map[string]
 		<-work.Done()
 		return nil
 	}, activity.RegisterOptions{Name: "work"})
-	noError(t, w.Start())
+	must(t, w.Start())
 	t.Cleanup(w.Stop)
 
 	for id, steps := range workflows {
 		f.runs[id], err = f.client.ExecuteWorkflow(t.Context(), client.StartWorkflowOptions{ID: f.name + id, TaskQueue: f.name}, runHoldSteps, steps)
-		noError(t, err)
+		must(t, err)
 		t.Cleanup(func() { _ = f.client.TerminateWorkflow(context.Background(), f.name+id, "", "") })
 	}
 	f.until(func() bool {
 		return len(slices.DeleteFunc(f.lines(), func(l lockLine) bool { return l.RunID == "" })) == holds
 	})
 	for id := range workflows {
-		noError(t, f.client.SignalWorkflow(t.Context(), f.name+id, "", "go", nil))
+		must(t, f.client.SignalWorkflow(t.Context(), f.name+id, "", "go", nil))
 	}
 	return f
 }
@@ -156,7 +156,7 @@ func (f holdFleet) output(user string, args ...string) string {
 
 func (f holdFleet) lines(flags ...string) (lines []lockLine) {
 	f.t.Helper()
-	noError(f.t, json.Unmarshal([]byte(f.output("viewer", append([]string{"locks", "--json"}, flags...)...)), &lines))
+	must(f.t, json.Unmarshal([]byte(f.output("viewer", append([]string{"locks", "--json"}, flags...)...)), &lines))
 	return lines
 }
 
@@ -259,7 +259,7 @@ func TestLocks_reports_no_deadlock_while_a_holder_can_finish(t *testing.T) {
 		t.Fatalf("got %q; want no deadlock", got)
 	}
 
-	noError(t, f.client.SignalWorkflow(t.Context(), f.name+"sleeper", "", "child", nil))
+	must(t, f.client.SignalWorkflow(t.Context(), f.name+"sleeper", "", "child", nil))
 	got := f.awaitDeadlocks(1)
 	if len(got) != 1 || !strings.Contains(got[0], "parent-child waits for a permit of imports") || !strings.Contains(got[0], "sleeper holds permit") {
 		t.Errorf("got %q; want only the two parents", got)
@@ -289,7 +289,7 @@ func TestLocks_reports_no_deadlock_while_a_holder_works_inside_its_hold(t *testi
 
 			f.finishWork()
 			for _, id := range []string{"parent", "nested", "by-child"} {
-				noError(t, f.runs[id].Get(t.Context(), nil))
+				must(t, f.runs[id].Get(t.Context(), nil))
 			}
 			if got := f.awaitDeadlocks(2); len(got) != 2 || !strings.HasSuffix(got[0], "release d") {
 				t.Errorf("got %q after the work; want the deadlock of d and e too", got)

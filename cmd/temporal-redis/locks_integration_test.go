@@ -248,10 +248,10 @@ func TestLocksRelease_explains_the_permits_of_a_task_queue(t *testing.T) {
 	t.Parallel()
 	masters := startLockMasters(t, 1)
 	lease, err := masters.open(t).Acquire(t.Context(), "anthropic", locking.WithPlaces(1), locking.ForTaskQueue())
-	noError(t, err)
+	must(t, err)
 	code, _, errs := runCLI(t, masters.env, "locks", "release", "anthropic", "--permit", "1", "--yes")
 	if code != 1 || !strings.Contains(errs, "anthropic is a task queue") {
 		t.Errorf("got exit code %d, errors %q; want to read that it is a task queue", code, errs)
 	}
-	noError(t, lease.Renew(t.Context()))
+	must(t, lease.Renew(t.Context()))
 }

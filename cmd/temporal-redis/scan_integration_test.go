@@ -38,16 +38,16 @@ func newLargeRedis(t *testing.T, otherKeys int, roundTrip time.Duration) *largeR
 	r.proxy.Delay(roundTrip / 2)
 	const keysPerScript, fill = 10_000, "for i = ARGV[1], ARGV[2] do redis.call('SET', 'other:' .. i, '') end return 1"
 	for first := 1; first <= otherKeys; first += keysPerScript {
-		noError(t, r.control.Eval(t.Context(), fill, nil, first, first+keysPerScript-1).Err())
+		must(t, r.control.Eval(t.Context(), fill, nil, first, first+keysPerScript-1).Err())
 	}
 
 	quiet := slog.New(slog.DiscardHandler)
 	space, err := keys.NewSpace(keys.NamespaceFor("default"), "")
-	noError(t, err)
+	must(t, err)
 	r.locks, err = locking.New(r.control, locking.Options{
 		Namespace: space.Namespace(), TTL: time.Hour, RenewEvery: 20 * time.Minute, Logger: quiet, Registerer: prometheus.NewRegistry(),
 	})
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(func() { _ = r.locks.Close(context.Background()) })
 	r.acquire("busy", locking.WithPlaces(1), locking.WithHighestPlace(1))
 	r.acquire("asleep", locking.WithPlaces(5), locking.WithHighestPlace(5))
@@ -70,7 +70,7 @@ func newLargeRedis(t *testing.T, otherKeys int, roundTrip time.Duration) *largeR
 func (r *largeRedis) acquire(name string, opts ...locking.Option) {
 	r.t.Helper()
 	_, err := r.locks.Acquire(r.t.Context(), name, opts...)
-	noError(r.t, err)
+	must(r.t, err)
 }
 
 func (r *largeRedis) env(user string) map[string]string {
@@ -80,7 +80,7 @@ func (r *largeRedis) env(user string) map[string]string {
 // scanSteps returns the number of SCAN commands so far.
 func (r *largeRedis) scanSteps() (steps int) {
 	stats := r.control.InfoMap(r.t.Context(), "commandstats")
-	noError(r.t, stats.Err())
+	must(r.t, stats.Err())
 	_, _ = fmt.Sscanf(stats.Item("Commandstats", "cmdstat_scan"), "calls=%d", &steps)
 	return steps
 }

@@ -43,7 +43,7 @@ func TestLocksRelease_has_a_result_if_one_master_uses_up_the_timeout(t *testing.
 	t.Parallel()
 	silent := redistest.Start(t)
 	env := map[string]string{lockURLsVariable: silent.URL() + "," + redistest.Start(t).URL() + "," + redistest.Start(t).URL()}
-	noError(t, silent.Pause())
+	must(t, silent.Pause())
 	defer func() { _ = silent.Resume() }()
 	if _, _, errs := runCLI(t, env, "locks", "release", "free", "--yes", "--timeout", "2s"); !strings.Contains(errs, "nobody holds") {
 		t.Errorf("got %q; want to learn that nobody holds the lock", errs)
@@ -87,9 +87,9 @@ func TestLargeRedis_is_listed(t *testing.T) {
 	}
 	started := time.Now()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/rows?view=limits", nil)
-	noError(t, err)
+	must(t, err)
 	response, err := http.DefaultClient.Do(request)
-	noError(t, err)
+	must(t, err)
 	defer response.Body.Close()
 	logTimesSince(t, started, "serve", response.Body, `"state":"full"`, "asleep")
 }
@@ -112,7 +112,7 @@ func logTimesSince(t *testing.T, started time.Time, command string, output io.Re
 func startInTerminal(ctx context.Context, t *testing.T, env map[string]string, command string) (screen *os.File) {
 	t.Helper()
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(func() { _ = screen.Close() })
 	var isLocked, number uint32
 	for request, value := range map[uintptr]*uint32{syscall.TIOCSPTLCK: &isLocked, syscall.TIOCGPTN: &number} {
@@ -121,7 +121,7 @@ func startInTerminal(ctx context.Context, t *testing.T, env map[string]string, c
 		}
 	}
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|syscall.O_NOCTTY, 0)
-	noError(t, err)
+	must(t, err)
 	go func() {
 		defer terminal.Close()
 		_, _ = fmt.Fprint(terminal, "exit ", run(ctx, strings.Fields(command), streams{terminal, terminal}, lookupIn(env)))

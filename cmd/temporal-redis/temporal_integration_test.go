@@ -164,14 +164,14 @@ func TestWatch_connects_to_Temporal_with_a_certificate_or_an_API_key(t *testing.
 func TestDoctor_names_what_Temporal_has_rejected(t *testing.T) {
 	t.Parallel()
 	address, stop, err := devserver.Shared(t.Context())
-	noError(t, err)
+	must(t, err)
 	t.Cleanup(stop)
 	cert, key := selfSigned(t)
 	proxy := startTLSProxy(t, address, cert, key, "right")
 
 	mutual := httptest.NewUnstartedServer(http.NotFoundHandler())
 	pair, err := tls.X509KeyPair(cert, key)
-	noError(t, err)
+	must(t, err)
 	mutual.EnableHTTP2 = true
 	mutual.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
 	mutual.StartTLS()

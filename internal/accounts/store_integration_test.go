@@ -52,11 +52,7 @@ func onEachDeployment(t *testing.T, test func(*testing.T, redisStore)) {
 	}
 }
 
-func must(t interface{ Fatal(...any) }, err error) {
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testinfra.Must
 
 func drawHead(t *rapid.T) head {
 	tokens := float64(rapid.IntRange(0, 1500).Draw(t, "tokens"))

@@ -20,6 +20,7 @@ import (
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -63,27 +64,14 @@ func (e entry) release(t *testing.T) {
 
 func newMonitor(t *testing.T) *sectionMonitor {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	m := &sectionMonitor{addr: listener.Addr().String(), entered: make(chan entry, 100)}
-	var listening sync.WaitGroup
-	listening.Go(func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			t.Cleanup(func() { _ = conn.Close() })
-			e := entry{conn: conn}
-			if _, err := fmt.Fscanln(conn, &e.pid, &e.fence); err == nil {
-				m.entered <- e
-			}
+	m := &sectionMonitor{entered: make(chan entry, 100)}
+	m.addr = loopback.Serve(t, func(conn net.Conn) {
+		e := entry{conn: conn}
+		if _, err := fmt.Fscanln(conn, &e.pid, &e.fence); err == nil {
+			m.entered <- e
+			<-t.Context().Done() // keeps the connection open for entry.release
 		}
-	})
-	t.Cleanup(func() {
-		_ = listener.Close()
-		listening.Wait()
-	})
+	}).Addr().String()
 	return m
 }
 

@@ -23,6 +23,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/worker"
@@ -138,28 +139,12 @@ func generationOf(pid int) func(*generation) bool {
 
 func newGenerations(t *testing.T) *generations {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	p := &generations{addr: listener.Addr().String(), running: map[*generation]bool{}}
-	var serving sync.WaitGroup
-	serving.Go(func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			serving.Go(func() { p.serve(t, conn) })
-		}
-	})
-	t.Cleanup(func() {
-		_ = listener.Close()
-		serving.Wait()
-	})
+	p := &generations{running: map[*generation]bool{}}
+	p.addr = loopback.Serve(t, func(conn net.Conn) { p.serve(t, conn) }).Addr().String()
 	return p
 }
 
 func (p *generations) serve(t *testing.T, conn net.Conn) {
-	defer conn.Close()
 	in := bufio.NewReader(conn)
 	g := new(generation)
 	if _, err := fmt.Fscanln(in, &g.pid); err != nil {

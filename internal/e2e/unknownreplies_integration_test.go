@@ -37,30 +37,16 @@ type flakyProxy struct {
 	executes bool                   // Redis gets those round trips all the same
 }
 
-func (flakyProxy) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (p flakyProxy) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		return p.pass([]redis.Cmder{cmd}, func() error { return next(ctx, cmd) })
-	}
-}
-
-func (p flakyProxy) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		return p.pass(cmds, func() error { return next(ctx, cmds) })
-	}
-}
-
-func (p flakyProxy) pass(cmds []redis.Cmder, send func() error) error {
+func (p flakyProxy) pass(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 	first := cmds[0]
 	if first.Name() == "multi" {
 		first = cmds[1]
 	}
 	if !p.fails(first) {
-		return send()
+		return send(ctx, cmds)
 	}
 	if p.executes {
-		_ = send()
+		_ = send(ctx, cmds)
 	}
 	for _, cmd := range cmds {
 		cmd.SetErr(proxyError{})
@@ -72,7 +58,7 @@ func (p flakyProxy) setup(t *testing.T) *setup {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{Addr: redistest.Shared(t).Addr(), ContextTimeoutEnabled: true})
 	t.Cleanup(func() { _ = client.Close() })
-	client.AddHook(p)
+	client.AddHook(redistest.Hook(p.pass))
 	return newSetup(t, "", withoutNearCache, func(o *worker.Options) {
 		o.Redis.Client, o.Redis.Namespace = client, newID()
 		o.ExternalPayloads.MinBytes = 4096

@@ -238,42 +238,29 @@ func TestSpend_uses_the_rate_of_an_override(t *testing.T) {
 	f.wantWait(v.State(queue, base), Budget, 10*time.Minute)
 }
 
-// lossyReplies lets Redis execute each command, and can lose its reply.
-type lossyReplies struct{ lost atomic.Bool }
-
-func (*lossyReplies) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (*lossyReplies) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (l *lossyReplies) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		err := next(ctx, cmd)
-		if l.lost.Load() {
-			return io.EOF
-		}
-		return err
-	}
-}
-
 func TestSpend_is_charged_once_though_replies_are_lost(t *testing.T) {
 	t.Parallel()
 	server := redistest.Shared(t)
 	f := newFleet(t, server.Client(t))
-	client, replies := server.Client(t), new(lossyReplies)
-	client.AddHook(replies)
+	client, losesReplies := server.Client(t), new(atomic.Bool)
+	client.AddHook(redistest.OnCommand(func(ctx context.Context, cmd redis.Cmder, send redis.ProcessHook) error {
+		err := send(ctx, cmd)
+		if losesReplies.Load() {
+			return io.EOF
+		}
+		return err
+	}))
 	v := f.viewOn(client, slog.New(slog.DiscardHandler))
 	f.read(v, queue)
 
-	replies.lost.Store(true)
+	losesReplies.Store(true)
 	v.Spend(queue.Name, base, 310)
 	f.await(f.view(), queue, Budget, 20)
 	f.await(v, queue, Unavailable, 20)
 	v.Spend(queue.Name, base, 100)
 	v.Spend(queue.Name, base, 200)
 	v.Backoff(named, time.Minute)
-	replies.lost.Store(false)
+	losesReplies.Store(false)
 	f.await(v, queue, Budget, 20)
 	f.must(v.Close(f.Context()))
 	f.wantWait(f.read(f.view(), queue), Budget, 10*time.Minute)

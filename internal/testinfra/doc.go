@@ -1,7 +1,7 @@
 // Package testinfra has the helpers that all tests share, and the list of releases. Its folders have the servers and
 // other helpers of tests, benchmarks and the demo:
 //
-//	redistest             real redis-servers: single ones, Sentinel and Cluster
+//	redistest             real redis-servers: single ones, Sentinel and Cluster; hooks for their clients
 //	redistest/mini        an embedded Redis for unit tests
 //	redistest/faultproxy  a bad network between a client and a server
 //	devserver             a Temporal development server
@@ -12,7 +12,7 @@
 //	apilist               the program that lists the exported API
 //	testservers           the program that runs tests beside servers that they share
 //	procs                 child processes that end with their parent
-//	loopback              free ports
+//	loopback              free ports, and small TCP servers
 //	leak                  goroutines of libraries that are not leaks
 //	seed                  the seed of random tests, from SEED
 package testinfra

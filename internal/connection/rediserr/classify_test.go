@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 )
 
 // replies are error replies of servers, with what they mean.
@@ -89,22 +90,7 @@ func TestClassify_knows_the_error_replies(t *testing.T) {
 // that of a port without a server once the test has closed it.
 func listen(t *testing.T, answer string) net.Listener {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = listener.Close() })
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			_, _ = io.WriteString(conn, answer)
-			_ = conn.Close()
-		}
-	}()
-	return listener
+	return loopback.Serve(t, func(conn net.Conn) { _, _ = io.WriteString(conn, answer) })
 }
 
 // poolTimeout returns the error of a command that finds no free connection.

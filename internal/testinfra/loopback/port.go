@@ -1,5 +1,5 @@
 // Package loopback reserves ports of 127.0.0.1 for the servers of tests, so that a stopped server
-// can start again on its port.
+// can start again on its port. Serve runs a small server inside a test.
 package loopback
 
 import (

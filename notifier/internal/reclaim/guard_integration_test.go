@@ -53,12 +53,12 @@ func TestPublisher_does_not_flood_an_evicting_Redis_that_has_just_filled(t *test
 	evicted := func() string { return c.client.InfoMap(ctx, "stats").Item("Stats", "evicted_keys") }
 
 	publishKilobytes(50)
-	noError(t, p.Flush(ctx)) // ordinary traffic does not wait
+	must(t, p.Flush(ctx)) // ordinary traffic does not wait
 
 	publishKilobytes(1000)
 	c.await("the flood to wait", func() bool { return strings.Contains(c.log.String(), "buffering events") || evicted() != "0" })
 	c.fillTo(0.5)
-	noError(t, p.Flush(ctx))
+	must(t, p.Flush(ctx))
 	if keys, drops := evicted(), testutil.ToFloat64(p.guard.Metrics().PublishDrops); keys != "0" || drops != 0 {
 		t.Errorf("got %s evicted keys and %v dropped events; want none", keys, drops)
 	}
@@ -79,8 +79,8 @@ func TestPublisher_does_not_wait_for_a_real_cache(t *testing.T) {
 		t.Error("a flood still waits after other namespaces have had time to make room")
 	}
 
-	noError(t, c.client.SetRange(t.Context(), "cached", usage.Bytes(1-memory.HoldFrom), "x").Err())
-	noError(t, c.client.Del(t.Context(), "cached").Err())
+	must(t, c.client.SetRange(t.Context(), "cached", usage.Bytes(1-memory.HoldFrom), "x").Err())
+	must(t, c.client.Del(t.Context(), "cached").Err())
 	if p.guard.AdmissionAt(master, master.Read(t.Context())).Wait {
 		t.Error("a flood waits in a Redis that has been at its limit")
 	}

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/notifier/internal/reclaim"
@@ -142,9 +143,4 @@ func expect(t *testing.T, got, want []string) {
 	}
 }
 
-func noError(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = testinfra.Must

@@ -39,7 +39,7 @@ type crowded struct {
 func newCrowded(t *testing.T, policy string, othersMB int) *crowded {
 	client := redistest.Start(t, redistest.WithConfig("maxmemory-policy", policy), redistest.WithConfig("latency-tracking", "no")).Client(t)
 	for i := range 10 * othersMB {
-		noError(t, client.Set(t.Context(), fmt.Sprint("shop:", i), make([]byte, 98_000), 0).Err())
+		must(t, client.Set(t.Context(), fmt.Sprint("shop:", i), make([]byte, 98_000), 0).Err())
 	}
 	return &crowded{T: t, client: client, hub: openHub(t, client), clock: time.Now().Add(-time.Hour)}
 }
@@ -63,16 +63,16 @@ func (c *crowded) leave(o notifier.PublisherOptions, n int, end notifier.Status)
 			ev.Time = c.clock
 			mustPublish(c.T, p, ev)
 		}
-		noError(c.T, p.Flush(c.Context()))
+		must(c.T, p.Flush(c.Context()))
 		ids = append(ids, id)
 	}
-	noError(c.T, p.Close(c.Context()))
+	must(c.T, p.Close(c.Context()))
 	return ids
 }
 
 // addKeys adds small keys of another program, which make a scan longer.
 func (c *crowded) addKeys(n int) {
-	noError(c.T, c.client.Eval(c.Context(), "for i = 1, ARGV[1] do redis.call('SET', i, '') end return 1", nil, n).Err())
+	must(c.T, c.client.Eval(c.Context(), "for i = 1, ARGV[1] do redis.call('SET', i, '') end return 1", nil, n).Err())
 }
 
 func noise(bytes int) (text []byte) {
@@ -84,19 +84,19 @@ func noise(bytes int) (text []byte) {
 
 func (c *crowded) used() float64 {
 	bytes, err := strconv.ParseFloat(c.client.InfoMap(c.Context(), "memory").Item("Memory", "used_memory"), 64)
-	noError(c.T, err)
+	must(c.T, err)
 	return bytes
 }
 
 // fillTo sets the limit so that this share of it is in use.
 func (c *crowded) fillTo(share float64) {
-	noError(c.T, c.client.ConfigSet(c.Context(), "maxmemory", strconv.Itoa(int(c.used()/share))).Err())
+	must(c.T, c.client.ConfigSet(c.Context(), "maxmemory", strconv.Itoa(int(c.used()/share))).Err())
 }
 
 // publisher returns a publisher that has not started, and waits neither for subscribers nor for the end of a spike.
 func (c *crowded) publisher() publisher {
 	opened, err := notifier.NewPublisher(c.client, notifier.PublisherOptions{Logger: slog.New(slog.NewTextHandler(&c.log, nil)), Registerer: prometheus.NewRegistry()})
-	noError(c.T, err)
+	must(c.T, err)
 	c.Cleanup(func() { _ = opened.Close(context.Background()) })
 	p := publisher{BackgroundPublisher: opened, guard: guardOf(opened)}
 	p.guard.SetReadingTime(0)
@@ -178,7 +178,7 @@ func TestReclaim_drops_events_in_order_even_in_a_full_Redis(t *testing.T) {
 			}
 
 			c.awaitRound(c.publisher())
-			noError(t, c.client.Set(t.Context(), "lock", "", 0).Err())
+			must(t, c.client.Set(t.Context(), "lock", "", 0).Err())
 			c.wantFates(succeeded, test.succeeded...)
 			c.wantFates(failed, test.failed...)
 			c.wantFates(running, test.running...)
@@ -304,10 +304,10 @@ func TestPublisher_that_cannot_reclaim_warns_once_and_publishes(t *testing.T) {
 			c := newCrowded(t, "noeviction", 20)
 			ended := c.leave(notifier.PublisherOptions{}, 2, notifier.StatusSuccess)
 			c.fillTo(0.96)
-			noError(t, c.client.Do(t.Context(), command...).Err())
+			must(t, c.client.Do(t.Context(), command...).Err())
 			p := c.publisher()
 			_, err := p.Append(t.Context(), progress("w", "a"))
-			noError(t, err)
+			must(t, err)
 			c.await("the warning", func() bool { return c.log.String() != "" })
 			p.guard.Monitor.Master("").Read(t.Context())
 			c.wantFates(ended, "whole")

@@ -16,13 +16,14 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/bridge/streamlog"
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
 // runsOf returns the runs of which a workflow id has statuses.
 func runsOf(t *testing.T, hub *notifier.Hub, id string) (runs []string) {
 	states, err := hub.States(t.Context(), id)
-	noError(t, err)
+	must(t, err)
 	for _, ev := range states {
 		runs = append(runs, ev.RunID)
 	}
@@ -48,7 +49,7 @@ func TestReclaim_drops_earlier_runs_after_packing_and_before_any_log(t *testing.
 				ev.RunID, ev.Data, ev.Time = strconv.Itoa(i/20), noise(2500), c.clock
 				mustPublish(t, p, ev)
 			}
-			noError(t, p.Close(t.Context()))
+			must(t, p.Close(t.Context()))
 			ended := c.leave(notifier.PublisherOptions{}, 50, notifier.StatusSuccess)
 			c.fillTo(test.share)
 			c.awaitRound(c.publisher())
@@ -89,13 +90,13 @@ func TestReclaim_shortens_streams_that_still_grow_before_events_have_to_wait(t *
 	c := newCrowded(t, "noeviction", 4)
 	running := c.leave(notifier.PublisherOptions{}, 2, notifier.StatusRunning)
 	data, err := json.Marshal(streamlog.Data{Type: "llm_chunk", Data: noise(10_000)})
-	noError(t, err)
+	must(t, err)
 	writer := openPublisher(t, c.client, notifier.PublisherOptions{})
 	for range 200 {
 		mustPublish(t, writer, notifier.Event{Kind: notifier.KindProgress, WorkflowID: "reply", Data: data, Time: time.Now().Add(5 * time.Minute)})
 	}
-	noError(t, writer.Close(t.Context()))
-	noError(t, c.client.ScriptFlush(t.Context()).Err()) // Redis 8 counts the garbage of scripts, which is 8 % of the memory here
+	must(t, writer.Close(t.Context()))
+	must(t, c.client.ScriptFlush(t.Context()).Err()) // Redis 8 counts the garbage of scripts, which is 8 % of the memory here
 	c.fillTo(0.93)
 	p := c.publisher()
 	p.guard.SetReadingTime(10 * time.Minute)
@@ -104,19 +105,11 @@ func TestReclaim_shortens_streams_that_still_grow_before_events_have_to_wait(t *
 	c.wantFates(running, "whole")
 }
 
-// onCommand is a hook that gets the name of each command outside pipelines.
-type onCommand func(name string)
-
-func (onCommand) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (onCommand) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (hook onCommand) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		hook(cmd.Name())
-		return next(ctx, cmd)
+// onCommand returns a hook that reports the name of each command outside pipelines.
+func onCommand(report func(name string)) redistest.OnCommand {
+	return func(ctx context.Context, cmd redis.Cmder, send redis.ProcessHook) error {
+		report(cmd.Name())
+		return send(ctx, cmd)
 	}
 }
 
@@ -134,10 +127,10 @@ func TestReclaim_waits_for_the_end_of_a_spike(t *testing.T) {
 			readings.Add(1)
 		}
 	}))
-	noError(t, c.client.SetRange(t.Context(), "spike", 20<<20, "x").Err())
+	must(t, c.client.SetRange(t.Context(), "spike", 20<<20, "x").Err())
 	p.guard.Monitor.Start()
 	c.await("several readings", func() bool { return readings.Load() > 5 })
-	noError(t, c.client.Del(t.Context(), "spike").Err())
+	must(t, c.client.Del(t.Context(), "spike").Err())
 	if result := c.awaitRound(p); result.StaysFull {
 		t.Error("the next spike would get no time")
 	}

@@ -32,9 +32,9 @@ func TestReclaim_makes_room_before_a_long_scan_ends(t *testing.T) {
 			logs := p.guard.LogsOn(c.client)
 			for _, id := range slices.Concat(failed, succeeded) {
 				ended, err := logs.Inspect(t.Context(), []string{id})
-				noError(t, err)
+				must(t, err)
 				_, err = logs.Pack(t.Context(), ended)
-				noError(t, err)
+				must(t, err)
 			}
 
 			var scans atomic.Int32
