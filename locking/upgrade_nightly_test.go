@@ -24,12 +24,7 @@ type upgradeProcess struct {
 // buildReleased builds testdata/upgrade with the source of a commit.
 func buildReleased(t *testing.T, commit string) (program string) {
 	t.Helper()
-	module := t.TempDir()
-	unpack := exec.CommandContext(t.Context(), "sh", "-c", `git -C .. archive "$0" | tar -x -C "$1"`, commit, module)
-	if out, err := unpack.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return buildUpgrade(t, module)
+	return buildUpgrade(t, testinfra.ReleaseTree(t, commit))
 }
 
 // buildUpgrade builds testdata/upgrade in the module of a directory.

@@ -3,32 +3,14 @@
 package e2e
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"testing"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 )
-
-// releaseTree checks out the source of a release.
-func releaseTree(t *testing.T, commit string) string {
-	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "git", "rev-parse", "--verify", "--quiet", commit+"^{commit}").CombinedOutput()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 {
-		t.Skipf("this clone lacks the release of commit %s: git fetch --unshallow", commit)
-	}
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	dir := t.TempDir()
-	unpack := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$0" | tar -x -C "$1"`, commit, dir)
-	if out, err := unpack.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return dir
-}
 
 // copyInto replaces directories in the source of a release with those of this version.
 func copyInto(t *testing.T, tree string, dirs ...string) {
@@ -38,6 +20,9 @@ func copyInto(t *testing.T, tree string, dirs ...string) {
 		must(t, os.CopyFS(filepath.Join(tree, dir), os.DirFS(filepath.Join("../..", dir))))
 	}
 }
+
+// building lets one build run at a time. With an empty cache, concurrent builds would each compile the same dependencies.
+var building sync.Mutex
 
 // buildProgram builds a package, or a list of files, in the module of a directory.
 func buildProgram(t *testing.T, module string, source ...string) (program string) {

@@ -21,7 +21,7 @@ import (
 // buildHoldWorker builds testdata/holdworker with a release.
 func buildHoldWorker(t *testing.T, version string) (program string) {
 	t.Helper()
-	tree := releaseTree(t, testinfra.Releases[version])
+	tree := testinfra.ReleaseTree(t, testinfra.Releases[version])
 	copyInto(t, tree, "internal/e2e/holdscript", "internal/e2e/testdata/holdworker")
 	return buildProgram(t, tree, "./internal/e2e/testdata/holdworker")
 }

@@ -33,7 +33,7 @@ import (
 func TestRollingDeployUnderLoadAndBack(t *testing.T) {
 	const workers, openWorkflows, workflowsPerStep, tenants = 12, 60, 20, 4
 	const source = "./internal/e2e/testdata/fleetworker"
-	tree := releaseTree(t, testinfra.Releases[testinfra.LastRelease])
+	tree := testinfra.ReleaseTree(t, testinfra.Releases[testinfra.LastRelease])
 	copyInto(t, tree, source)
 	before, now := buildProgram(t, tree, source), buildProgram(t, "../..", source)
 

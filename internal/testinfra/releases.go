@@ -1,6 +1,10 @@
 package testinfra
 
-import "fmt"
+import (
+	"fmt"
+	"os/exec"
+	"testing"
+)
 
 // Releases are the commits of the released versions. This version reads the data and the histories of all of them.
 var Releases = map[string]string{
@@ -35,6 +39,19 @@ func MayShareFleet(version string) bool {
 		}
 	}
 	return len(newerMinors) < fleetWindow
+}
+
+// ReleaseTree unpacks the source of a release's commit into a temporary directory. It fails the test if the clone lacks
+// the commit, because a skipped test would look as if the upgrade had been checked.
+func ReleaseTree(tb testing.TB, commit string) (dir string) {
+	tb.Helper()
+	const script = `cd "$(git rev-parse --show-toplevel)" && git cat-file -e "$0^{commit}" && git archive "$0" | tar -x -C "$1"`
+	dir = tb.TempDir()
+	if out, err := exec.CommandContext(tb.Context(), "sh", "-c", script, commit, dir).CombinedOutput(); err != nil {
+		tb.Fatalf("unpack the release of commit %s: %v\n%s"+
+			"In a shallow clone, run git fetch --unshallow. If the history was rewritten, correct testinfra.Releases.", commit, err, out)
+	}
+	return dir
 }
 
 // IsAtLeast reports whether version is the same as oldest or newer, ignoring patch numbers.

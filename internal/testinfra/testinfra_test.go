@@ -1,6 +1,8 @@
 package testinfra
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,4 +36,23 @@ func TestMayShareFleet_is_true_for_the_last_three_minor_releases(t *testing.T) {
 	if IsAtLeast("0.9.0", "0.10.0") {
 		t.Error("versions are compared as texts")
 	}
+}
+
+// fatalRecorder records the message of Fatalf instead of ending the test.
+type fatalRecorder struct {
+	testing.TB
+	message string
+}
+
+func (r *fatalRecorder) Fatalf(format string, args ...any) { r.message = fmt.Sprintf(format, args...) }
+
+func TestReleaseTree_fails_if_the_clone_lacks_the_commit(t *testing.T) {
+	t.Parallel()
+	recorder := &fatalRecorder{TB: t}
+	defer func() { // also runs after a skip
+		if !strings.Contains(recorder.message, "git fetch --unshallow") {
+			t.Errorf("got the failure %q; want one with the remedy", recorder.message)
+		}
+	}()
+	ReleaseTree(recorder, strings.Repeat("1", 40))
 }
