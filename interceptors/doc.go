@@ -31,6 +31,24 @@
 //   - The final status of a workflow is what Temporal's history records. If the worker's client lacks the plugin,
 //     it is what the code returned.
 //
+// # Your own interceptors
+//
+// docs/interceptors.md has the main rules. These effects are rarer:
+//
+//   - If an activity's policy has status events off and your interceptor turns them on, the activity's final event is
+//     delayed until the workflow schedules its next activity, or ends.
+//   - If your interceptor passes an invalid name for a lock or limit, the activity is still scheduled, and then fails
+//     with [PolicyInvalid].
+//   - If it wraps or replaces the error of a requeue, the activity is still requeued. But the SDK then logs a failure,
+//     and a test environment may count a failed attempt. With a non-retryable error, the activity stops waiting and
+//     fails.
+//   - If the lock of [RunLocked] was lost, the plugin marks your interceptor's error as non-retryable, because each
+//     retry would fail too. The error keeps its type.
+//   - If your interceptor replaces the plugin's error for an outage, the plugin adds a cause with the type
+//     RedisUnavailable or RedisDenied and an empty message. That cause makes the retry wait for Redis.
+//   - Locks and limits from a later plugin's interceptor count as the workflow's own. They also apply to the activities
+//     of DeleteConfigs and PinConfigs, but not to those of RunLocked, RunLimited and KeepConfigs.
+//
 // # Not for
 //
 // Retrying your activity's own errors. Use Temporal's RetryPolicy for those.
@@ -74,7 +92,8 @@ package interceptors
 // After a wait of a second or more, AcquireHold calls DescribeWorkflowExecution once, so that a paused workflow takes
 // no hold. While the workflow is paused, it checks again with a backoff of up to a minute. Waits for canceled
 // activities poll the same API, and the waiters of one run share the requests. They identify those activities by type
-// and start time.
+// and start time, so they may also wait for canceled activities outside the hold. A worker that may not call that API
+// waits for the whole minute.
 //
 // # Where work waits
 //
@@ -82,6 +101,11 @@ package interceptors
 // permit before it polls. For WithLock and WithLimit, activities form a line in the worker, by priority and age, and
 // only its head queries Redis. An activity that is not among the first ten is requeued if its turn is over 20 s away,
 // and returns shortly before that. For Redis itself, attempts wait in the worker.
+//
+// With a schedule-to-start timeout, the delay of such a requeue is at most half of that timeout, or 10 s if that is
+// longer. Temporal starts the timeout when the delay ends. But if a worker shortens the delay, the time since the
+// requeue can count too, so workers do that only while less than half of the timeout has passed. A stopping worker
+// shortens the delays of the activities that it has requeued, though not below the backoff of their retry policy.
 //
 // docs/reference/waiting.md has the rules for who starts next, among workers and on a limited queue.
 //

@@ -22,7 +22,25 @@
 //	closed     after Close; final
 //
 // The plugin sets WorkerStopTimeout to 30 s if it is unset, so a stop waits for running activities. The plugin itself
-// needs up to 11 s more.
+// needs up to 11 s more, or 16 s on a task queue with a queue limit.
+//
+// # If only the worker has the plugin
+//
+// Give the plugin to the client. It also runs if only the worker has it, but with these restrictions:
+//
+//   - Set [Options.TemporalNamespace] unless the namespace is "default". Otherwise the worker logs an error, publishes
+//     no events, does not limit the transport's requests, and returns WorkerNotRunning for activities that need Redis.
+//   - A waiting activity keeps its slot, and its timeouts keep running. The plugin sends its heartbeats through the
+//     SDK, which before version 1.51 cancels the activity if one is late. The same applies if Pause.Attempts is Off.
+//   - A stopping worker waits for open polls only on a task queue with a queue limit. The same applies if
+//     Pause.Attempts is Off.
+//   - A run's final event reports what the workflow's code returned, which can differ from the outcome in history. With
+//     a custom failure converter, events omit all error messages.
+//   - The plugin does not see the activity options that the client's interceptors set. So the attempt number that your
+//     code sees can be wrong after a requeue, and holds ignore a WaitForCancellation from those interceptors.
+//   - If the client's interceptors wrap an activity's future, the wrapper must embed workflow.Future. Otherwise the
+//     activity gets no final event, and RunLocked and RunLimited make an extra call of the wrapper's Get.
+//   - The web UI and the command limits cannot warn about a worker that polls without its queue's limit.
 //
 // # Promises
 //
@@ -43,3 +61,4 @@ package worker
 // A stopping worker waits up to 1 s for its open polls, before Temporal learns of the shutdown and may cancel them
 // (frontend.enableCancelWorkerPollsOnShutdown, the default from server 1.33). After the SDK has drained, the plugin hands
 // its requeued activities over to other workers, and sends the remaining events. Each of the two takes up to 5 s.
+// Before them, a worker with a queue limit releases its permits, which takes up to 5 s too.

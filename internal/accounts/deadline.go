@@ -15,6 +15,9 @@ const never = 365 * 24 * time.Hour
 
 // timeLeft returns the time until a context's deadline. Do not cache the result: the plugin extends the deadline of an
 // activity while its request waits.
+//
+// A request's context includes an http.Client.Timeout only if that expires before the activity's original deadline. A
+// longer one still ends the wait, but does not affect the request's position in line.
 func timeLeft(ctx context.Context) time.Duration {
 	if deadline, has := ctx.Deadline(); has {
 		return time.Until(deadline)

@@ -14,7 +14,7 @@ import (
 var scenarios = flag.Uint64("scenarios", 300, "how many scenarios to generate, with the seeds from SEED on")
 
 // This test logs each scenario that misses a target. SEED=n with -scenarios 1 repeats one scenario, except for the
-// jitter of backoffs. The bounds are what the transport achieves, with room for chance. docs/reference/transport.md has
+// jitter of backoffs. The bounds are what the transport achieves, with room for chance. doc.go has
 // the figures.
 func TestGenerated_scenarios_of_new_seeds(t *testing.T) {
 	t.Parallel()

@@ -64,6 +64,15 @@
 //     1073741827 attempts in Temporal's UI is no maximum, and three requeues.
 //   - A maximum interval that a worker has lowered ends in 1 ns, like 4.000000001s. The header has the configured one.
 //
+// # Side effects of requeues
+//
+//   - On Temporal 1.28, if a retry is requeued just before the schedule-to-close timeout, the code can run once more
+//     than MaximumAttempts.
+//   - If an operator resets the activity, the first attempt after the reset restores the configured maximum attempts.
+//     If that attempt is lost on its way to the worker, Temporal allows one extra retry for each earlier requeue.
+//   - If Temporal becomes unreachable after PauseActivity, the worker retries UnpauseActivity until Temporal responds.
+//     That late call also undoes a pause that an operator has set in the meantime.
+//
 // # What depends on undocumented behavior
 //
 // The requests about options are in public preview. The tests named here are one suite in internal/e2e, with the
