@@ -25,6 +25,9 @@
 //
 // # Notifications and streams
 //
+// This sample imports Compozy's package engine/core as enginecore, because the file of initStreamPublisher uses the
+// name core for another package.
+//
 //	client, _, err := plugin.Redis(ctx)
 //	publisher, err := plugin.Publisher(ctx)
 //	hub, err := plugin.Subscriber(ctx)
@@ -36,9 +39,9 @@
 //			},
 //		})
 //	var streams streaming.Publisher = compozy.NewStreamPublisher(publisher, hub,
-//		compozy.StreamOptions[core.ID, streaming.Event, streaming.Envelope]{
+//		compozy.StreamOptions[enginecore.ID, streaming.Event, streaming.Envelope]{
 //			Event: func(e streaming.Event) (string, any) { return string(e.Type), e.Data },
-//			Envelope: func(e compozy.Envelope[core.ID]) streaming.Envelope {
+//			Envelope: func(e compozy.Envelope[enginecore.ID]) streaming.Envelope {
 //				return streaming.Envelope{ID: e.ID, ExecID: e.ExecID, Type: streaming.EventType(e.Type), Timestamp: e.Timestamp, Data: e.Data}
 //			},
 //		})

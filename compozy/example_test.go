@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"strings"
 	"time"
 
@@ -78,6 +79,11 @@ func runTask(ctx workflow.Context, taskConfig Task) error {
 	return workflow.ExecuteActivity(ctx, "ExecuteBasicTask").Get(ctx, nil)
 }
 
+// ProviderClient has step 9: the HTTP client for all LLM providers.
+func ProviderClient() *http.Client {
+	return &http.Client{Transport: &temporalredis.Transport{}}
+}
+
 // An engine gives the plugin to its Temporal client, and gets its config store, locks and streams from the plugin.
 func Example() {
 	ctx := context.Background()
@@ -133,7 +139,7 @@ func Example() {
 	check(err)
 	fmt.Println("stream:", receipt.Kind, receipt.JSON)
 
-	// Step 9: the router gets the token, and the engine's registry has the metrics.
+	// Step 10: the router gets the token, and the engine's registry has the metrics.
 	message, err := router.ReceiveMessage(ctx)
 	check(err)
 	var live struct{ Data string }
@@ -154,7 +160,7 @@ func Example() {
 
 	// Stop the workers first. Only the plugin's Close sends the remaining events and closes Redis.
 	check(configs.Close())
-	check(plugin.Close(ctx))
+	check(plugin.Close(context.WithoutCancel(ctx))) // Compozy cancels its context before its cleanups
 	temporal.Close()
 
 	// Output:
