@@ -44,7 +44,6 @@ func Run(ctx context.Context, address string, work func(client.Client, *temporal
 	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
 		Registerer:     registry,
 		TracerProvider: traces,
-		Redis:          temporalredis.RedisOptions{InstrumentClient: true}, // matters only if you also set Client
 	})
 	if err != nil {
 		return err

@@ -86,13 +86,12 @@ func moveByBackup(ctx context.Context, t *testing.T, old *redistest.Server) *red
 	return m.next
 }
 
-// commandsOfMove returns a block of commands, counted from 1, of the manual's section on moving.
+// commandsOfMove returns a block of commands, counted from 1, of the manual's page on moving.
 func commandsOfMove(t *testing.T, block int) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/deploying.md")
+	page, err := os.ReadFile("../../docs/moving.md")
 	must(t, err)
-	_, section, _ := strings.Cut(string(page), "## Moving to another Redis")
-	commands, _, _ := strings.Cut(strings.Split(section, "```sh\n")[block], "```")
+	commands, _, _ := strings.Cut(strings.Split(string(page), "```sh\n")[block], "```")
 	return commands
 }
 

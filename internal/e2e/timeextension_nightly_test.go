@@ -308,7 +308,7 @@ func TestWaitThatIsResetKeepsTheAttemptLimit(t *testing.T) {
 	code.wantRuns(ctx, t, run, 2)
 }
 
-// TestWaitOfAThousand logs what docs/benchmarks.md says of the cost of waits. Run it alone for that.
+// TestWaitOfAThousand logs what docs/contributing/measurements.md says of the cost of waits. Run it alone for that.
 func TestWaitOfAThousand(t *testing.T) {
 	const n = 1000
 	const measured = 80 * time.Second // with one round of requeues

@@ -15,6 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier/web"
 )
 
+// authorizeWith follows the advice of docs/frontend.md on failed lookups.
 func authorizeWith(lookUp func(r *http.Request, workflowID string) (bool, error)) func(*http.Request, string) error {
 	return func(r *http.Request, workflowID string) error {
 		isAllowed, err := lookUp(r, workflowID)
