@@ -42,11 +42,17 @@ for low in keys connection/rediserr telemetry testinfra/procs; do
 		bites internal-is-lowest internal/$low $module/$above
 	done
 done
-for low in keys connection/rediserr telemetry; do bites internal-without-temporal internal/$low go.temporal.io/sdk/client; done
+for low in keys connection/rediserr telemetry accounts/apirequest; do bites internal-without-temporal internal/$low go.temporal.io/sdk/client; done
 for above in worker interceptors activities; do bites temporalapi-below-interceptors internal/temporalapi $module/$above; done
 for library in redisstate locking notifier interceptors activities worker; do
 	for test in testsuite internal/testinfra/redistest internal/testinfra/pgtest internal/testinfra/devserver; do
 		bites tests-stay-in-tests $library $module/$test
+	done
+done
+commands=cmd/temporal-redis/internal
+for from in cli doctor limits locks; do
+	for other in doctor limits locks; do
+		[ $other = $from ] || bites commands-alone $commands/$from $module/$commands/$other
 	done
 done
 bites badger-stays-out worker github.com/dgraph-io/badger/v4

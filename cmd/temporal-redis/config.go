@@ -12,18 +12,19 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
 
 // configCommand holds the flags of config.
 type configCommand struct {
-	connection
+	cli.Connection
 	workflow string
 	asJSON   bool
 }
 
-func config(s streams, env lookup) *cobra.Command {
+func config(s cli.Streams, env cli.Lookup) *cobra.Command {
 	var c configCommand
 	cmd := &cobra.Command{
 		Use:   "config ID | --workflow ID",
@@ -40,14 +41,14 @@ func config(s streams, env lookup) *cobra.Command {
 		RunE: func(cmd *cobra.Command, ids []string) error { return c.run(cmd.Context(), s, env, ids) },
 	}
 	f := cmd.Flags()
-	c.flags(f)
+	c.AddFlags(f)
 	f.StringVar(&c.workflow, "workflow", "", "list the configs that were saved for this workflow")
 	f.BoolVar(&c.asJSON, "json", false, "with --workflow, print a JSON array instead of a table; a config is always printed as JSON")
 	return cmd
 }
 
-func (c *configCommand) run(ctx context.Context, s streams, env lookup, ids []string) error {
-	return c.withPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
+func (c *configCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup, ids []string) error {
+	return c.WithPlugin(ctx, s, env, func(ctx context.Context, plugin *worker.Plugin) error {
 		if err := plugin.Check(ctx); err != nil { // its error explains why Redis does not respond
 			return err
 		}
@@ -62,45 +63,45 @@ func (c *configCommand) run(ctx context.Context, s streams, env lookup, ids []st
 	})
 }
 
-func (c *configCommand) printConfig(ctx context.Context, s streams, env lookup, store *redisstate.Store, id string) error {
+func (c *configCommand) printConfig(ctx context.Context, s cli.Streams, env cli.Lookup, store *redisstate.Store, id string) error {
 	key := redisstate.ID(id)
 	if i := strings.LastIndex(id, "@sha256:"); i > 0 {
 		key = redisstate.Key{ID: id[:i], Digest: redisstate.Digest(id[i+1:])}
 	}
 	found, err := store.Get(ctx, key)
 	if errors.Is(err, redisstate.ErrNotFound) {
-		warnOfWrongPrefix(ctx, s, env, &c.connection)
+		cli.WarnOfWrongPrefix(ctx, s, env, &c.Connection)
 		return fmt.Errorf("there is no config %q in the namespace %s: it expired or was never saved there; "+
-			"--workflow lists those of a workflow, and --temporal-namespace chooses another namespace", id, c.keyNamespace(env))
+			"--workflow lists those of a workflow, and --temporal-namespace chooses another namespace", id, c.KeyNamespace(env))
 	}
 	if err != nil {
 		return err
 	}
-	return printJSON(s.out, found.JSON())
+	return cli.PrintJSON(s.Out, found.JSON())
 }
 
 // listConfigs prints the configs of the workflow.
-func (c *configCommand) listConfigs(ctx context.Context, s streams, env lookup, store *redisstate.Store) error {
+func (c *configCommand) listConfigs(ctx context.Context, s cli.Streams, env cli.Lookup, store *redisstate.Store) error {
 	found, err := configsOf(ctx, store, c.workflow)
 	if err != nil {
 		return err
 	}
 	if len(found) == 0 {
-		warnOfWrongPrefix(ctx, s, env, &c.connection)
+		cli.WarnOfWrongPrefix(ctx, s, env, &c.Connection)
 	}
 	if c.asJSON {
-		return printJSON(s.out, found)
+		return cli.PrintJSON(s.Out, found)
 	}
 	if len(found) == 0 {
-		_, err = fmt.Fprintf(s.out, "the workflow %q has no configs in the namespace %s\n", c.workflow, c.keyNamespace(env))
+		_, err = fmt.Fprintf(s.Out, "the workflow %q has no configs in the namespace %s\n", c.workflow, c.KeyNamespace(env))
 		return err
 	}
 
 	rows := [][]string{{"ID", "EXPIRES IN"}}
 	for _, one := range found {
-		rows = append(rows, []string{quoted(one.ID), one.expires()})
+		rows = append(rows, []string{cli.Quoted(one.ID), one.expires()})
 	}
-	_, err = io.WriteString(s.out, aligned(rows))
+	_, err = io.WriteString(s.Out, cli.Aligned(rows))
 	return err
 }
 
@@ -129,7 +130,7 @@ func configsOf(ctx context.Context, store *redisstate.Store, workflow string) ([
 
 	found := make([]savedConfig, len(keys))
 	requests, ctx := errgroup.WithContext(ctx)
-	requests.SetLimit(concurrentRequests)
+	requests.SetLimit(cli.ConcurrentRequests)
 	for i, key := range keys {
 		requests.Go(func() error {
 			left, err := store.TTL(ctx, key)

@@ -22,6 +22,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -106,7 +107,7 @@ func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 	t.Cleanup(temporal.Stop)
 
 	plugin, err := worker.NewPlugin(worker.Options{
-		Environment: lookupIn(env),
+		Environment: clitest.LookupIn(env),
 		Registerer:  prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
@@ -208,13 +209,9 @@ func wantOnlyCommandsThatDoctorChecks(t *testing.T, server *redistest.Server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var known []string
-	calls := slices.Concat(lockCalls, otherCalls)
+	known := commandsThatDoctorChecks(t)
 	if hasNewRedislock() {
-		calls = append(calls, newRedislockCalls...)
-	}
-	for _, c := range calls {
-		known = append(known, c.command())
+		known = append(known, "mset", "msetnx")
 	}
 	// The client sends these at the start, other checks try them, or the test itself uses them.
 	// Naming a connection is optional for a blocking wait.
@@ -226,6 +223,19 @@ func wantOnlyCommandsThatDoctorChecks(t *testing.T, server *redistest.Server) {
 			t.Errorf("doctor does not test %s, which the plugin uses", name)
 		}
 	}
+}
+
+// commandsThatDoctorChecks returns the commands that doctor asks to grant to a user who has almost none.
+func commandsThatDoctorChecks(t *testing.T) (commands []string) {
+	t.Helper()
+	server := redistest.Start(t, redistest.WithACLFile("user bare on >SECRET ~* &* -@all +ping +info"))
+	_, found := runDoctor(t, map[string]string{"REDIS_URL": server.URLFor("bare", "SECRET")})
+	for word := range strings.FieldsSeq(found["configs commands"].Text) {
+		if command, isGrant := strings.CutPrefix(word, "+"); isGrant {
+			commands = append(commands, command)
+		}
+	}
+	return commands
 }
 
 // awaitWorkers runs doctor until its finding about the workers has a status and a text, and checks that nothing fails.

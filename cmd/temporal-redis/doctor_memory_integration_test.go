@@ -20,7 +20,7 @@ func TestDoctor_names_what_takes_the_memory_and_what_helps(t *testing.T) {
 		t.Run(remedy, func(t *testing.T) {
 			t.Parallel()
 			server := redistest.Start(t, documentedUser(t, "worker"))
-			if err := server.ControlClient(t).Set(t.Context(), key, make([]byte, 3*mb), 0).Err(); err != nil {
+			if err := server.ControlClient(t).Set(t.Context(), key, make([]byte, 3<<20), 0).Err(); err != nil {
 				t.Fatal(err)
 			}
 			_, found := runDoctor(t, map[string]string{"REDIS_URL": server.URLFor("worker", "SECRET")})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
@@ -43,7 +44,7 @@ func TestWatch_and_serve_subscribe_to_sharded_channels_with_their_prefix(t *test
 func TestServe_uses_its_certificate(t *testing.T) {
 	t.Parallel()
 	cert, key := selfSigned(t)
-	url := startServe(t, newEventPublisher(t).env(), "--tls-cert", configFile(t, string(cert)), "--tls-key", configFile(t, string(key)))
+	url := startServe(t, newEventPublisher(t).env(), "--tls-cert", clitest.ConfigFile(t, string(cert)), "--tls-key", clitest.ConfigFile(t, string(key)))
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(cert)
 	browser := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trusted}, DisableKeepAlives: true}}

@@ -20,6 +20,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
@@ -45,7 +47,7 @@ func commandsWith(t *testing.T, flag string) (lines []string) {
 			visit(command)
 		}
 	}
-	visit(rootCommand(streams{io.Discard, io.Discard}, lookupIn(nil)))
+	visit(rootCommand(cli.Streams{Out: io.Discard, Err: io.Discard}, clitest.LookupIn(nil)))
 	if len(lines) == 0 {
 		t.Fatalf("no command has --%s", flag)
 	}
@@ -58,7 +60,7 @@ func startCLI(t *testing.T, env map[string]string, line string) (hasExited func(
 	running, exit := context.WithCancel(context.Background())
 	go func() {
 		defer exit()
-		run(t.Context(), strings.Fields(line), streams{io.Discard, io.Discard}, lookupIn(env))
+		run(t.Context(), strings.Fields(line), cli.Streams{Out: io.Discard, Err: io.Discard}, clitest.LookupIn(env))
 	}()
 	t.Cleanup(func() { <-running.Done() })
 	return func() bool { return running.Err() != nil }
@@ -90,7 +92,7 @@ func TestEach_command_uses_the_Redis_and_the_keys_that_it_is_given(t *testing.T)
 	t.Parallel()
 	common := map[string]string{
 		"TEMPORAL_ADDRESS":     startEmptyTemporal(t),
-		"TEMPORAL_CONFIG_FILE": configFile(t, "[profile.cloud]\nnamespace = \"shop\"\n"),
+		"TEMPORAL_CONFIG_FILE": clitest.ConfigFile(t, "[profile.cloud]\nnamespace = \"shop\"\n"),
 	}
 	for name, test := range map[string]struct {
 		flag string // selects the commands
@@ -199,7 +201,7 @@ func TestFlags_change_the_output(t *testing.T) {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
 			env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
-			plugin, err := new(connection).newPlugin(lookupIn(env), slog.New(slog.DiscardHandler))
+			plugin, err := new(cli.Connection).NewPlugin(clitest.LookupIn(env), slog.New(slog.DiscardHandler))
 			testinfra.Must(t, err)
 			defer plugin.Close(t.Context())
 			manager, err := plugin.Locks(t.Context())

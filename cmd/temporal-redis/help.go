@@ -6,10 +6,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-)
 
-// helpWidth is the longest line of a help text.
-const helpWidth = 80
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+)
 
 // examples has the examples in the help texts, by command.
 var examples = map[string]string{
@@ -42,10 +41,10 @@ var examples = map[string]string{
 func completeHelp(root *cobra.Command) {
 	for _, command := range append(root.Commands(), root) {
 		command.Example = examples[command.Name()]
-		command.Long = reflow(cmp.Or(command.Long, command.Short), helpWidth)
+		command.Long = cli.Reflow(cmp.Or(command.Long, command.Short), cli.HelpWidth)
 	}
 	root.SetUsageTemplate(strings.NewReplacer(
-		".FlagUsages ", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth)+" ",
+		".FlagUsages ", ".FlagUsagesWrapped "+strconv.Itoa(cli.HelpWidth)+" ",
 		"for more information about a command", "for details",
 		"{{.Short}}", "{{hanging .Short .NamePadding}}",
 	).Replace(root.UsageTemplate()))
@@ -56,15 +55,5 @@ func init() { cobra.AddTemplateFunc("hanging", hanging) }
 // hanging wraps the description in a list of commands whose names are padded to nameWidth.
 func hanging(description string, nameWidth int) string {
 	indent := len("  ") + nameWidth + len(" ")
-	return strings.ReplaceAll(reflow(description, helpWidth-indent), "\n", "\n"+strings.Repeat(" ", indent))
-}
-
-// reflow breaks the paragraphs of a text into lines of at most width.
-func reflow(text string, width int) string {
-	var paragraphs []string
-	for paragraph := range strings.SplitSeq(text, "\n\n") {
-		lines := wrapped(strings.Fields(paragraph), "", "", width)
-		paragraphs = append(paragraphs, strings.TrimSuffix(lines, "\n"))
-	}
-	return strings.Join(paragraphs, "\n\n")
+	return strings.ReplaceAll(cli.Reflow(description, cli.HelpWidth-indent), "\n", "\n"+strings.Repeat(" ", indent))
 }

@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 )
 
 func TestHelp_has_examples_and_short_lines(t *testing.T) {
@@ -13,8 +15,8 @@ func TestHelp_has_examples_and_short_lines(t *testing.T) {
 			t.Errorf("%s has no examples:\n%s", args, out)
 		}
 		for line := range strings.SplitSeq(out, "\n") {
-			if len([]rune(line)) > helpWidth {
-				t.Errorf("%s has a line of more than %d characters: %s", args, helpWidth, line)
+			if len([]rune(line)) > cli.HelpWidth {
+				t.Errorf("%s has a line of more than %d characters: %s", args, cli.HelpWidth, line)
 			}
 		}
 	}

@@ -16,6 +16,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
@@ -145,8 +147,8 @@ func startWatch(t *testing.T, p *eventPublisher, args ...string) *watching {
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
 	w := &watching{t: t, out: &lines{all: make(chan string, 1000)}, interrupt: cancel, exited: make(chan int, 1)}
-	env := lookupIn(p.env())
-	go func() { w.exited <- run(ctx, args, streams{w.out, io.Discard}, env) }()
+	env := clitest.LookupIn(p.env())
+	go func() { w.exited <- run(ctx, args, cli.Streams{Out: w.out, Err: io.Discard}, env) }()
 	return w
 }
 
@@ -177,16 +179,8 @@ func (w *watching) wantRunning() {
 func runCLI(t *testing.T, env map[string]string, args ...string) (code int, out, err string) {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	code = run(context.WithoutCancel(t.Context()), args, streams{&stdout, &stderr}, lookupIn(env))
+	code = run(context.WithoutCancel(t.Context()), args, cli.Streams{Out: &stdout, Err: &stderr}, clitest.LookupIn(env))
 	return code, stdout.String(), stderr.String()
-}
-
-// lookupIn returns an environment that has only these variables.
-func lookupIn(env map[string]string) lookup {
-	return func(name string) (string, bool) {
-		value, ok := env[name]
-		return value, ok
-	}
 }
 
 var must = testinfra.Must

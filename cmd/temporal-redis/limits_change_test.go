@@ -10,6 +10,8 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -53,7 +55,7 @@ func newOnCall(t *testing.T) onCall {
 func (o onCall) run(command string) string {
 	o.t.Helper()
 	var out strings.Builder
-	root := rootCommand(streams{&out, &out}, lookupIn(o.env))
+	root := rootCommand(cli.Streams{Out: &out, Err: &out}, clitest.LookupIn(o.env))
 	root.SetArgs(strings.Fields(command))
 	if err := root.ExecuteContext(o.t.Context()); err != nil {
 		o.t.Fatalf("%s: %v", command, err)

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
@@ -29,6 +30,8 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
@@ -70,7 +73,7 @@ func (f *fleet) env(user string) map[string]string {
 func (f *fleet) startWorker() (stop func()) {
 	f.t.Helper()
 	o := worker.Options{
-		Environment: lookupIn(f.env("worker")), LockRenewEvery: 200 * time.Millisecond,
+		Environment: clitest.LookupIn(f.env("worker")), LockRenewEvery: 200 * time.Millisecond,
 		Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 	}
 	if f.queueLimit > 0 {
@@ -177,7 +180,7 @@ func (f *fleet) until(what string, holds func() bool) {
 // untilWorkersUse waits until this many workers report the concurrency.
 func (f *fleet) untilWorkersUse(workers, concurrency int) {
 	f.t.Helper()
-	viewer, err := worker.NewPlugin(worker.Options{Environment: lookupIn(f.env("viewer")), Registerer: prometheus.NewRegistry()})
+	viewer, err := worker.NewPlugin(worker.Options{Environment: clitest.LookupIn(f.env("viewer")), Registerer: prometheus.NewRegistry()})
 	must(f.t, err)
 	defer func() { _ = viewer.Close(context.Background()) }()
 	f.until("the workers know the limit", func() bool {
@@ -394,13 +397,13 @@ func TestLocksRelease_cancels_the_holder_and_the_next_has_a_higher_fencing_token
 
 	answer := func(text string) (dialog string, err error) {
 		var out strings.Builder
-		root := rootCommand(streams{&out, &out}, lookupIn(f.env("oncall")))
+		root := rootCommand(cli.Streams{Out: &out, Err: &out}, clitest.LookupIn(f.env("oncall")))
 		root.SetArgs([]string{"locks", "release", f.name})
 		root.SetIn(strings.NewReader(text))
 		err = root.ExecuteContext(t.Context())
 		return out.String(), err
 	}
-	if dialog, err := answer("\n"); !errors.Is(err, errNotConfirmed) || !strings.Contains(dialog, workflowID) {
+	if dialog, err := answer("\n"); fmt.Sprint(err) != "not confirmed; nothing was released" || !strings.Contains(dialog, workflowID) {
 		t.Errorf("got %v after\n%s\nwant the holder, and no release", err, dialog)
 	}
 	if lines := masters.awaitLockLines(t, func([]lockLine) bool { return true }); len(lines) != 1 || lines[0].Fence != first {
@@ -467,7 +470,9 @@ func TestViewer_can_watch_everything_and_change_nothing(t *testing.T) {
 func (f *fleet) inBackground(user string, args ...string) *lines {
 	out := &lines{all: make(chan string, 1000)}
 	var running sync.WaitGroup
-	running.Go(func() { run(f.t.Context(), args, streams{out, io.Discard}, lookupIn(f.env(user))) })
+	running.Go(func() {
+		run(f.t.Context(), args, cli.Streams{Out: out, Err: io.Discard}, clitest.LookupIn(f.env(user)))
+	})
 	f.t.Cleanup(running.Wait)
 	return out
 }
@@ -478,7 +483,7 @@ func TestDoctor_connects_to_Temporal_with_a_profile(t *testing.T) {
 	cert, key := selfSigned(t)
 	env := f.env("worker")
 	env["TEMPORAL_ADDRESS"], env["TEMPORAL_TLS_SERVER_CA_CERT_DATA"] = startTLSProxy(t, f.temporal, cert, key, "C4n4ry"), string(cert)
-	env["TEMPORAL_CONFIG_FILE"] = configFile(t, "[profile.cloud]\napi_key = \"C4n4ry\"\n")
+	env["TEMPORAL_CONFIG_FILE"] = clitest.ConfigFile(t, "[profile.cloud]\napi_key = \"C4n4ry\"\n")
 	_, found := runDoctor(t, env, "--temporal-profile", "cloud")
 	wantFinding(t, found, "temporal server", statusOK, env["TEMPORAL_ADDRESS"])
 

@@ -13,6 +13,9 @@ import (
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
 	sdkworker "go.temporal.io/sdk/worker"
+
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 )
 
 func TestCommands_tell_a_pause_from_dead_workers_and_point_out_a_poller_without_the_limit(t *testing.T) {
@@ -29,7 +32,7 @@ func TestCommands_tell_a_pause_from_dead_workers_and_point_out_a_poller_without_
 	out, ended := &lines{all: make(chan string, 1000)}, make(chan struct{})
 	go func() {
 		defer close(ended)
-		run(watching, []string{"watch", workflowID}, streams{out, io.Discard}, lookupIn(f.env("viewer")))
+		run(watching, []string{"watch", workflowID}, cli.Streams{Out: out, Err: io.Discard}, clitest.LookupIn(f.env("viewer")))
 	}()
 	defer func() { <-ended }()
 	defer stopWatching()

@@ -21,6 +21,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/worker"
@@ -101,7 +102,7 @@ func startHolds(t *testing.T, o worker.Options, holds int, workflows map[string]
 	t.Helper()
 	work, finishWork := context.WithCancel(t.Context())
 	f := holdFleet{fleet: newFleet(t), runs: make(map[string]client.WorkflowRun), working: new(atomic.Int32), finishWork: finishWork}
-	o.Environment, o.Registerer, o.Logger = lookupIn(f.env("worker")), prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
+	o.Environment, o.Registerer, o.Logger = clitest.LookupIn(f.env("worker")), prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
 	o.Policies = map[string]interceptors.Policy{"critical": interceptors.Critical}
 	o.LockKey = func(activity.Info) (string, error) { return lockOfPolicy, nil }
 	plugin, err := worker.NewPlugin(o)

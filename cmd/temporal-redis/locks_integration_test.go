@@ -17,6 +17,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.temporal.io/sdk/client"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -173,7 +175,7 @@ func TestLocks_marks_the_holds_of_closed_workflows(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(stop)
-	temporal, err := newTemporalClient(t.Context(), client.Options{HostPort: address})
+	temporal, err := cli.NewTemporalClient(t.Context(), client.Options{HostPort: address})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -235,7 +237,7 @@ func TestLocks_names_masters_in_quarantine(t *testing.T) {
 func TestLocks_takes_the_namespace_from_the_variables_of_Temporal(t *testing.T) {
 	t.Parallel()
 	env := startLockMasters(t, 1).env
-	env["TEMPORAL_NAMESPACE"], env["TEMPORAL_CONFIG_FILE"] = "shop", configFile(t, "")
+	env["TEMPORAL_NAMESPACE"], env["TEMPORAL_CONFIG_FILE"] = "shop", clitest.ConfigFile(t, "")
 	for _, command := range []string{"locks", "locks release acme"} {
 		_, out, errs := runCLI(t, env, strings.Fields(command+" --temporal env")...)
 		if !strings.Contains(out+errs, "in the namespace temporal-redis:shop") {

@@ -20,8 +20,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"os"
 	"os/signal"
 	"slices"
@@ -31,27 +29,20 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/spf13/cobra"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/doctor"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/locks"
 	"github.com/compozy/temporal-redis/internal/environ"
 )
 
 func main() {
 	logging.Disable() // silences go-redis, because each command reports its errors itself
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code := run(ctx, os.Args[1:], streams{os.Stdout, os.Stderr}, os.LookupEnv)
+	code := run(ctx, os.Args[1:], cli.Streams{Out: os.Stdout, Err: os.Stderr}, os.LookupEnv)
 	stop()
 	os.Exit(code)
 }
-
-// streams are the standard output and the standard error of the program.
-type streams struct{ out, err io.Writer }
-
-// warnings returns a logger that writes warnings and errors to the standard error.
-func (s streams) warnings() *slog.Logger {
-	return slog.New(slog.NewTextHandler(s.err, &slog.HandlerOptions{Level: slog.LevelWarn}))
-}
-
-// lookup reads a variable of the environment, like os.LookupEnv.
-type lookup = func(string) (string, bool)
 
 // Exit codes.
 const (
@@ -73,10 +64,10 @@ type exitError interface {
 }
 
 // run runs the program and returns its exit code.
-func run(ctx context.Context, args []string, s streams, env lookup) int {
+func run(ctx context.Context, args []string, s cli.Streams, env cli.Lookup) int {
 	root := rootCommand(s, environ.Clean(env))
 	if len(args) == 0 {
-		root.SetOut(s.err)
+		root.SetOut(s.Err)
 		_ = root.Help()
 		return exitUsage
 	}
@@ -92,15 +83,16 @@ func run(ctx context.Context, args []string, s streams, env lookup) int {
 	case hasCode:
 		return exit.ExitCode()
 	case !usageIsRight:
-		_, _ = fmt.Fprintf(s.err, "%s: %s (see %[1]s --help)\n", command.CommandPath(), usageText(err))
+		_, _ = fmt.Fprintf(s.Err, "%s: %s (see %[1]s --help)\n", command.CommandPath(), usageText(err))
 		return exitUsage
 	}
-	_, _ = fmt.Fprintf(s.err, "%s: %v\n", command.CommandPath(), err)
+	_, _ = fmt.Fprintf(s.Err, "%s: %v\n", command.CommandPath(), err)
 	return exitFailed
 }
 
-// rootCommand returns the program with all commands. Each command is defined in the file that is named after it.
-func rootCommand(s streams, env lookup) *cobra.Command {
+// rootCommand returns the program with all commands. Each command is defined in the file or the package that is named
+// after it. The tests that run a whole command are in this package.
+func rootCommand(s cli.Streams, env cli.Lookup) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "temporal-redis",
 		Long:          "temporal-redis shows what the worker plugin keeps in Redis. REDIS_URL or --redis selects the Redis.",
@@ -110,10 +102,10 @@ func rootCommand(s streams, env lookup) *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
-	root.AddCommand(watch(s, env), serve(s, env), config(s, env), locks(s, env), listLimits(s, env), doctor(s, env), migrate(s), version(s))
+	root.AddCommand(watch(s, env), serve(s, env), config(s, env), locks.Command(s, env), limits.Command(s, env), doctor.Command(s, env), migrate(s), version(s))
 	completeHelp(root)
-	root.SetOut(s.out)
-	root.SetErr(s.err)
+	root.SetOut(s.Out)
+	root.SetErr(s.Err)
 	return root
 }
 

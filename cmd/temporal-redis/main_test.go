@@ -8,12 +8,13 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"go.uber.org/goleak"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/worker"
 )
 
 func TestMain(m *testing.M) {
-	prefixCheckTimeout = time.Minute // a busy machine must not drop the advice
+	cli.PrefixCheckTimeout = time.Minute // a busy machine must not drop the advice
 	goleak.VerifyTestMain(m, leak.DeadDial())
 }
 

@@ -7,6 +7,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 )
 
 // migrator is the program that copies a Badger store. It is a separate module, so that this program and its users
@@ -17,7 +19,7 @@ var errNoMigrator = errors.New(migrator + " is not in your PATH; in a clone of h
 	"make migrate SRC=DIRECTORY ARGS=--dry-run builds it and leaves it in .build (docs/migration.md)")
 
 // migrate calls the migrator with the same arguments.
-func migrate(s streams) *cobra.Command {
+func migrate(s cli.Streams) *cobra.Command {
 	return &cobra.Command{
 		Use:                "migrate DIRECTORY",
 		Short:              "Copy the configs of Compozy's Badger store into Redis",
@@ -32,8 +34,8 @@ func migrate(s streams) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			cmd := exec.CommandContext(c.Context(), migrator, args...)
 			cmd.Stdin = os.Stdin
-			cmd.Stdout = s.out
-			cmd.Stderr = s.err
+			cmd.Stdout = s.Out
+			cmd.Stderr = s.Err
 			cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // after this signal, badger2redis prints how to resume
 			return cmd.Run()
 		},

@@ -13,6 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 )
 
 var update = flag.Bool("update", false, "write the generated part of docs/reference/cli.md")
@@ -44,10 +47,10 @@ func TestReference_describes_every_command_and_flag(t *testing.T) {
 }
 
 func reference() string {
-	root := rootCommand(streams{io.Discard, io.Discard}, lookupIn(nil))
+	root := rootCommand(cli.Streams{Out: io.Discard, Err: io.Discard}, clitest.LookupIn(nil))
 	var index, sections strings.Builder
 	common := pflag.NewFlagSet("", pflag.ContinueOnError)
-	new(connection).flags(common)
+	new(cli.Connection).AddFlags(common)
 	var shared []string
 	for _, name := range sharedFlags {
 		shared = append(shared, flagRow(common.Lookup(name)))
@@ -72,7 +75,7 @@ func commandsBelow(parent *cobra.Command) (all []*cobra.Command) {
 
 func describeCommand(command *cobra.Command, shared []string) string {
 	const noWrap = 0
-	text := fmt.Sprintf("\n`%s`\n\n%s\n", command.UseLine(), markdown(reflow(cmp.Or(command.Long, command.Short), noWrap)))
+	text := fmt.Sprintf("\n`%s`\n\n%s\n", command.UseLine(), markdown(cli.Reflow(cmp.Or(command.Long, command.Short), noWrap)))
 	if command.Example != "" {
 		text += "\n```sh" + strings.ReplaceAll("\n"+command.Example, "\n  ", "\n") + "\n```\n"
 	}

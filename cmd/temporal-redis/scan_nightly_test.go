@@ -16,6 +16,8 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -42,7 +44,7 @@ func TestCommands_in_a_terminal_show_what_workers_report_before_a_long_scan(t *t
 func TestLocksRelease_has_a_result_if_one_master_uses_up_the_timeout(t *testing.T) {
 	t.Parallel()
 	silent := redistest.Start(t)
-	env := map[string]string{lockURLsVariable: silent.URL() + "," + redistest.Start(t).URL() + "," + redistest.Start(t).URL()}
+	env := map[string]string{cli.LockURLsVariable: silent.URL() + "," + redistest.Start(t).URL() + "," + redistest.Start(t).URL()}
 	must(t, silent.Pause())
 	defer func() { _ = silent.Resume() }()
 	if _, _, errs := runCLI(t, env, "locks", "release", "free", "--yes", "--timeout", "2s"); !strings.Contains(errs, "nobody holds") {
@@ -124,7 +126,7 @@ func startInTerminal(ctx context.Context, t *testing.T, env map[string]string, c
 	must(t, err)
 	go func() {
 		defer terminal.Close()
-		_, _ = fmt.Fprint(terminal, "exit ", run(ctx, strings.Fields(command), streams{terminal, terminal}, lookupIn(env)))
+		_, _ = fmt.Fprint(terminal, "exit ", run(ctx, strings.Fields(command), cli.Streams{Out: terminal, Err: terminal}, clitest.LookupIn(env)))
 	}()
 	return screen
 }

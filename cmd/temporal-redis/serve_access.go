@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/environ"
 )
 
@@ -18,7 +19,7 @@ import (
 const tokenVariable = "TEMPORAL_REDIS_TOKEN"
 
 // checkAccess rejects flags with which other machines could read the workflows without a token and without TLS.
-func (v *serveCommand) checkAccess(env lookup) error {
+func (v *serveCommand) checkAccess(env cli.Lookup) error {
 	token, _ := env(tokenVariable)
 	hasCert := v.certFile != ""
 	hasKey := v.keyFile != ""
@@ -46,7 +47,7 @@ func (v *serveCommand) tlsConfig() (*tls.Config, error) {
 
 // guarded adds access control to handler. If a token is set, requests must have it. With neither a token nor TLS,
 // requests must have an allowed Host header.
-func (v *serveCommand) guarded(handler http.Handler, env lookup) http.Handler {
+func (v *serveCommand) guarded(handler http.Handler, env cli.Lookup) http.Handler {
 	token, _ := env(tokenVariable)
 	switch {
 	case token != "":

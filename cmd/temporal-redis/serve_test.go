@@ -7,6 +7,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 )
 
 // startServe runs `serve` until the test ends, and returns its URL.
@@ -28,7 +31,7 @@ func startStoppableServe(t *testing.T, env map[string]string, args ...string) (u
 	read, write := io.Pipe()
 	code := make(chan int, 1)
 	go func() {
-		code <- run(ctx, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...), streams{write, io.Discard}, lookupIn(env))
+		code <- run(ctx, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...), cli.Streams{Out: write, Err: io.Discard}, clitest.LookupIn(env))
 		write.Close()
 	}()
 	stop = sync.OnceValue(func() int {

@@ -25,6 +25,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 )
 
@@ -88,7 +90,7 @@ func startTLSProxy(t *testing.T, backend string, certPEM, keyPEM []byte, apiKey 
 // terminatedWorkflow starts and terminates a workflow whose id is not ASCII. Redis has it as running.
 func terminatedWorkflow(t *testing.T, address string, p *eventPublisher) (id string) {
 	t.Helper()
-	c, err := newTemporalClient(t.Context(), client.Options{HostPort: address})
+	c, err := cli.NewTemporalClient(t.Context(), client.Options{HostPort: address})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +120,7 @@ func TestWatch_connects_to_Temporal_with_a_certificate_or_an_API_key(t *testing.
 	id := terminatedWorkflow(t, address, p)
 	cert, key := selfSigned(t)
 	proxy := startTLSProxy(t, address, cert, key, "C4n4ry")
-	profiles := configFile(t, fmt.Sprintf("[profile.cloud]\napi_key = %q\n", "C4n4ry"))
+	profiles := clitest.ConfigFile(t, fmt.Sprintf("[profile.cloud]\napi_key = %q\n", "C4n4ry"))
 
 	const terminated = "terminated: by the test"
 	for name, test := range map[string]struct {
@@ -144,7 +146,7 @@ func TestWatch_connects_to_Temporal_with_a_certificate_or_an_API_key(t *testing.
 			out := &lines{all: make(chan string, 100)}
 			exited := make(chan int, 1)
 			go func() {
-				exited <- run(ctx, strings.Fields("watch "+id+" "+test.flags), streams{out, out}, lookupIn(env))
+				exited <- run(ctx, strings.Fields("watch "+id+" "+test.flags), cli.Streams{Out: out, Err: out}, clitest.LookupIn(env))
 			}()
 			defer func() {
 				interrupt()
@@ -192,7 +194,7 @@ func TestDoctor_names_what_Temporal_has_rejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
-			env["TEMPORAL_ADDRESS"], env["TEMPORAL_CONFIG_FILE"] = test.address, configFile(t, "")
+			env["TEMPORAL_ADDRESS"], env["TEMPORAL_CONFIG_FILE"] = test.address, clitest.ConfigFile(t, "")
 			maps.Copy(env, test.env)
 			_, found := runDoctor(t, env, "--temporal", "env")
 			wantFinding(t, found, "temporal server", statusFail, test.want)

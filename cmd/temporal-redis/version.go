@@ -7,16 +7,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/worker"
 )
 
-func version(s streams) *cobra.Command {
+func version(s cli.Streams) *cobra.Command {
 	return &cobra.Command{
 		Use:   "version",
 		Short: "Print the version of this program",
 		Args:  cobra.ExactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
-			_, err := fmt.Fprintln(s.out, programVersion())
+			_, err := fmt.Fprintln(s.Out, programVersion())
 			return err
 		},
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/screen"
@@ -24,7 +25,7 @@ import (
 
 // watchCommand holds the arguments of watch.
 type watchCommand struct {
-	connection
+	cli.Connection
 	ids    []string
 	after  int64
 	all    bool
@@ -36,7 +37,7 @@ type watchCommand struct {
 
 // watch returns the watch subcommand. Package screen draws its tables; to add a column, start at
 // internal/screen/columns.go.
-func watch(s streams, env lookup) *cobra.Command {
+func watch(s cli.Streams, env cli.Lookup) *cobra.Command {
 	var w watchCommand
 	cmd := &cobra.Command{
 		Use:   "watch ID... | --all",
@@ -56,8 +57,8 @@ func watch(s streams, env lookup) *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	w.flags(f)
-	w.eventFlags(f)
+	w.AddFlags(f)
+	w.AddEventFlags(f)
 	f.BoolVar(&w.all, "all", false, "all workflows, until interrupted")
 	f.BoolVar(&w.asJSON, "json", false, "one JSON object per event instead of a table or lines")
 	f.Int64Var(&w.after, "after", 0, "start after the event with this id (--json shows them) instead of with the current state")
@@ -91,12 +92,12 @@ func (w *watchCommand) addStatuses(list string) error {
 	return nil
 }
 
-func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err error) {
-	w.source, err = w.statusSource(ctx, env)
+func (w *watchCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup) (err error) {
+	w.source, err = w.StatusSource(ctx, env)
 	if err != nil {
 		return err
 	}
-	plugin, err := w.newPlugin(env, slog.New(slog.DiscardHandler)) // no log: the display itself reports outages
+	plugin, err := w.NewPlugin(env, slog.New(slog.DiscardHandler)) // no log: the display itself reports outages
 	if err != nil {
 		return err
 	}
@@ -108,17 +109,17 @@ func (w *watchCommand) run(ctx context.Context, s streams, env lookup) (err erro
 	defer func() { _ = hub.Close() }()
 
 	// Limits only explain why tasks wait, so watch continues without them if the lock masters' URLs are wrong.
-	if list, closeLimits, err := w.limitsOf(ctx, plugin, env, slog.New(slog.DiscardHandler)); err == nil {
+	if list, closeLimits, err := w.LimitsOf(ctx, plugin, env, slog.New(slog.DiscardHandler)); err == nil {
 		defer closeLimits()
-		w.limits.List, w.limits.Temporal, w.limits.Namespace = limits.NewPreview(list).List, w.source, w.temporalNamespace
+		w.limits.List, w.limits.Temporal, w.limits.Namespace = limits.NewPreview(list).List, w.source, w.TemporalNamespace
 	}
 
-	warnOfWrongPrefix(ctx, s, env, &w.connection)
+	cli.WarnOfWrongPrefix(ctx, s, env, &w.Connection)
 	show := w.display(s)
 	// Print the notice only to a terminal, because scripts do not expect it. A table already has the notice as its
 	// footer.
-	if w.source == nil && !show.IsTable() && isTerminal(s.err) {
-		_, _ = fmt.Fprintln(s.err, withoutTemporal)
+	if w.source == nil && !show.IsTable() && cli.IsTerminal(s.Err) {
+		_, _ = fmt.Fprintln(s.Err, withoutTemporal)
 	}
 	if w.all {
 		err = w.followAll(ctx, hub, show)
@@ -142,9 +143,9 @@ func (w *watchCommand) subscriber(ctx context.Context, plugin *worker.Plugin) (*
 	}
 	return notifier.NewSubscriber(client, notifier.SubscriberOptions{
 		Namespace:      options.Namespace,
-		ChannelPrefix:  w.channelPrefix,
-		Sharded:        w.sharded,
-		ConnectTimeout: w.timeout,
+		ChannelPrefix:  w.ChannelPrefix,
+		Sharded:        w.Sharded,
+		ConnectTimeout: w.Timeout,
 		Logger:         slog.New(slog.DiscardHandler),
 		Registerer:     prometheus.NewRegistry(),
 	})
@@ -168,10 +169,10 @@ var plainID = regexp.MustCompile(`^[\w.,:/@%+=-]+$`)
 
 // completions returns ids of running workflows, to complete the command line, or none if Redis does not respond
 // within a second.
-func (w *watchCommand) completions(ctx context.Context, env lookup) (ids []string) {
+func (w *watchCommand) completions(ctx context.Context, env cli.Lookup) (ids []string) {
 	const firstPage, pageSize = 0, 100
-	w.timeout = time.Second
-	_ = w.withPlugin(ctx, streams{io.Discard, io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
+	w.Timeout = time.Second
+	_ = w.WithPlugin(ctx, cli.Streams{Out: io.Discard, Err: io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
 		hub, err := plugin.Subscriber(ctx)
 		if err != nil {
 			return err
@@ -182,7 +183,7 @@ func (w *watchCommand) completions(ctx context.Context, env lookup) (ids []strin
 	return slices.DeleteFunc(ids, func(id string) bool { return !plainID.MatchString(id) })
 }
 
-func (w *watchCommand) display(s streams) display {
+func (w *watchCommand) display(s cli.Streams) display {
 	options := screen.Options{Many: w.all || len(w.ids) > 1, All: w.all, Only: w.only, Limits: w.limits.Latest}
 	if w.asJSON {
 		return newJSONLines(s, options)
@@ -190,5 +191,8 @@ func (w *watchCommand) display(s streams) display {
 	if w.source == nil {
 		options.Footer = withoutTemporal
 	}
-	return screen.New(s.out, options)
+	return screen.New(s.Out, options)
 }
+
+// withoutTemporal tells the user what watch and serve lack without --temporal. It fits into 80 columns.
+const withoutTemporal = "Without --temporal, terminated, panicking and orphaned workflows look healthy."

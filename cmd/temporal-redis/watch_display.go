@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"io"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -27,15 +28,15 @@ type jsonLines struct {
 	out io.Writer
 }
 
-func newJSONLines(s streams, o screen.Options) *jsonLines {
-	noTerminal := struct{ io.Writer }{s.err} // hides that s.err is a terminal, so that the screen draws no table
+func newJSONLines(s cli.Streams, o screen.Options) *jsonLines {
+	noTerminal := struct{ io.Writer }{s.Err} // hides that s.err is a terminal, so that the screen draws no table
 	notices := screen.New(noTerminal, screen.Options{All: o.All, Only: o.Only, Limits: o.Limits})
-	return &jsonLines{Screen: notices, out: s.out}
+	return &jsonLines{Screen: notices, out: s.Out}
 }
 
 // Draw implements display.
 func (j *jsonLines) Draw(events ...notifier.Event) error {
-	encoder := json.NewEncoder(plainJSON{j.out})
+	encoder := json.NewEncoder(cli.PlainJSON{To: j.out})
 	for _, ev := range events {
 		if !j.Passes(ev) {
 			continue

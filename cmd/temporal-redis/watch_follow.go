@@ -104,7 +104,7 @@ func (w *watchCommand) readPast(ctx context.Context, hub *notifier.Hub, show dis
 func (w *watchCommand) showAbsent(show display, ends endings) (err error) {
 	for _, id := range w.ids {
 		if ends.byID[id] == nil {
-			err = errors.Join(err, show.Absent(id, "not started yet, in namespace "+w.temporalNamespace+", or its events are gone"))
+			err = errors.Join(err, show.Absent(id, "not started yet, in namespace "+w.TemporalNamespace+", or its events are gone"))
 		}
 	}
 	return err
@@ -201,7 +201,7 @@ func (w *watchCommand) followAll(ctx context.Context, hub *notifier.Hub, show di
 
 	refresh := time.NewTicker(refreshAllEvery)
 	defer refresh.Stop()
-	deadline := time.Now().Add(w.timeout)
+	deadline := time.Now().Add(w.Timeout)
 	for err == nil {
 		select {
 		case ev := <-events:

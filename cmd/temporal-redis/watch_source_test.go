@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
@@ -88,7 +89,7 @@ func TestWatch_reports_whether_Temporal_answers(t *testing.T) {
 	source.fail(errors.New("refused"))
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	show := &sourceReports{(&watchCommand{asJSON: true}).display(streams{io.Discard, io.Discard}), make(chan string)}
+	show := &sourceReports{(&watchCommand{asJSON: true}).display(cli.Streams{Out: io.Discard, Err: io.Discard}), make(chan string)}
 	ended := make(chan error, 1)
 	go func() { ended <- follow(ctx, t, p, source, "w", show) }()
 	show.await("refused")
@@ -103,7 +104,7 @@ func TestWatch_reports_whether_Temporal_answers(t *testing.T) {
 func TestWatch_writes_connection_changes_to_standard_error(t *testing.T) {
 	t.Parallel()
 	var out, errs strings.Builder
-	show := (&watchCommand{asJSON: true}).display(streams{&out, &errs})
+	show := (&watchCommand{asJSON: true}).display(cli.Streams{Out: &out, Err: &errs})
 	err := show.Refresh(notifier.Outage{Away: true}, nil)
 	if err != nil || !strings.Contains(errs.String(), "Redis unavailable") || out.Len() > 0 {
 		t.Errorf("got %v, the output %q and the errors %q; want an error about Redis", err, out.String(), errs.String())
@@ -118,7 +119,7 @@ func TestWatch_names_the_task_queue_that_no_worker_polls(t *testing.T) {
 	out := &lines{all: make(chan string, 100)}
 	ended := make(chan error, 1)
 	go func() {
-		ended <- follow(ctx, t, p, new(fakeSource), "w", new(watchCommand).display(streams{out, io.Discard}))
+		ended <- follow(ctx, t, p, new(fakeSource), "w", new(watchCommand).display(cli.Streams{Out: out, Err: io.Discard}))
 	}()
 	out.skipTo(t, "workflow w  No worker polls the task queue orders")
 	cancel()
@@ -133,7 +134,7 @@ func TestWatch_counts_a_waiting_task_once_in_an_outage(t *testing.T) {
 	workflow.Apply(waits)
 	for name, asJSON := range map[string]bool{"lines": false, "JSON": true} {
 		var out strings.Builder
-		show := (&watchCommand{all: true, asJSON: asJSON}).display(streams{&out, &out})
+		show := (&watchCommand{all: true, asJSON: asJSON}).display(cli.Streams{Out: &out, Err: &out})
 		if err := show.Draw(waits); err != nil {
 			t.Fatal(err)
 		}

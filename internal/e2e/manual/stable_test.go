@@ -57,7 +57,7 @@ func matches(prefix, pattern, text string) (lines []string) {
 func namesInSource(t *testing.T) []string {
 	t.Helper()
 	const exitCode, route = `\bexit(\w+ += \d+)`, `mux\.Handle\w*\("([^"]+)"`
-	cli, migration := sourceOf(t, "cmd/temporal-redis/*"), sourceOf(t, "migrate/badger2redis/*")
+	cli, migration := sourceOf(t, "cmd/temporal-redis/*", "cmd/temporal-redis/internal/*/*"), sourceOf(t, "migrate/badger2redis/*")
 	return slices.Concat(
 		matches("variable", `"((?:REDIS|TEMPORAL)_\w+)"`, cli+sourceOf(t, "worker/*", "redisstate/*", "notifier/*")),
 		matches("exit temporal-redis", exitCode, cli),
@@ -73,7 +73,7 @@ func jsonFields(t *testing.T) (lines []string) {
 	t.Helper()
 	structType := regexp.MustCompile(`(?ms)^type (\w+)(?:\[[^\]]*\])? struct \{$(.*?)^\}`)
 	for subject, source := range map[string]string{
-		"temporal-redis": sourceOf(t, "cmd/temporal-redis/*"),
+		"temporal-redis": sourceOf(t, "cmd/temporal-redis/*", "cmd/temporal-redis/internal/*/*"),
 		"badger2redis":   sourceOf(t, "migrate/badger2redis/*"),
 		"events":         sourceOf(t, "notifier/*", "activities/progress", "compozy/*", "internal/bridge/streamlog/*"),
 		"web":            sourceOf(t, "notifier/web/handler*"),
