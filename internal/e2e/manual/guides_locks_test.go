@@ -22,7 +22,7 @@ func chargeNow(ctx context.Context, locks *locking.Manager, payment Payment) err
 	if err != nil {
 		return err
 	}
-	defer lease.Release(ctx)
+	defer func() { _ = lease.Release(ctx) }()
 	ctx, cancel := lease.Bind(ctx) // canceled if the lock is lost
 	defer cancel()
 	return debit(ctx, payment, lease.Fence())
