@@ -106,6 +106,7 @@ package interceptors
 // longer. Temporal starts the timeout when the delay ends. But if a worker shortens the delay, the time since the
 // requeue can count too, so workers do that only while less than half of the timeout has passed. A stopping worker
 // shortens the delays of the activities that it has requeued, though not below the backoff of their retry policy.
+// If a worker dies, those activities are delivered when their delays end.
 //
 // docs/reference/waiting.md has the rules for who starts next, among workers and on a limited queue.
 //

@@ -119,6 +119,9 @@ const rulesChange = "temporal-redis-hold-"
 //
 // A 0.6 worker would ignore the marker, and write a history that no version can replay. To prevent that, the caller
 // gives the returned id to the acquiring activity. A 0.6 worker expects another id, and so fails the workflow task.
+//
+// To record the marker, the SDK passes two values through the program's payload codec. It counts that time toward the
+// deadlock timeout, even with DataConverterWithoutDeadlockDetection, so a slow codec needs a longer timeout.
 func (s *scope) chooseRules(ctx workflow.Context) (activityID string) {
 	if inTestEnvironment(ctx) || (s.run != nil && s.run.hasVersionMarker) {
 		return ""

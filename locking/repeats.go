@@ -24,6 +24,9 @@ const (
 //
 // One goroutine sends the repetitions one by one, and retries each of them however long the master is unavailable.
 // Manager.Close drops the remaining ones. It does not wait for the goroutine, so a Redis that hangs cannot delay a stop.
+//
+// The goroutine keeps up with 500 releases a second only if a round trip takes under 2 ms. While one master of a Cluster
+// hangs, each repetition for that master delays the others by about 4 s.
 type repeats struct {
 	closing context.Context // canceled by Manager.Close
 	delay   time.Duration   // repeatAfter, except in tests

@@ -32,6 +32,9 @@ import (
 // would leave the lock idle, and their entries may be stale. The lists of different groups (package urgency) ignore
 // each other.
 //
+// Priorities are therefore not strict. If several permits become free at the same time, the most urgent process may get
+// only one of them, and other processes get the rest.
+//
 // The lists are advisory: after any error, a process blocks, and keeps its wake-up.
 
 const (

@@ -16,6 +16,7 @@ const (
 	maxPollInterval = 250 * time.Millisecond
 	// maxUnlistedPollInterval replaces maxPollInterval for a process that has so many waiting processes ahead of it
 	// that state.Lines has no room for it (see overflow.go). With jitter, the interval is 2 s at most.
+	// Such a process can therefore take up to 3 s to notice an outage of Redis.
 	maxUnlistedPollInterval = 1600 * time.Millisecond
 )
 

@@ -34,6 +34,9 @@ func (n *note) recordFailure(sentAt time.Time) {
 }
 
 // recordAnswer records a response of Temporal, and reports whether the hold may be freed now.
+//
+// closedAt is on the server's clock. So a worker whose clock is ahead frees the hold before the grace period is over, and
+// a worker whose clock is behind frees it late.
 func (n *note) recordAnswer(run runState) (mayFree bool) {
 	now := time.Now()
 	switch {

@@ -15,6 +15,7 @@ import (
 
 const (
 	// maxTaskBytes is Temporal's default limit both for a request and for the events that result from it.
+	// Temporal normally terminates a workflow whose task exceeds it. Older servers, such as 1.29, keep retrying the task.
 	maxTaskBytes = 4 << 20
 	// eventOverheadBytes is a generous estimate of how much larger an event is than its command.
 	eventOverheadBytes = 256
