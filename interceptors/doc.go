@@ -90,10 +90,13 @@ package interceptors
 // activity_holdcanceled.go make the release wait for what the function has started.
 //
 // After a wait of a second or more, AcquireHold calls DescribeWorkflowExecution once, so that a paused workflow takes
-// no hold. While the workflow is paused, it checks again with a backoff of up to a minute. Waits for canceled
-// activities poll the same API, and the waiters of one run share the requests. They identify those activities by type
-// and start time, so they may also wait for canceled activities outside the hold. A worker that may not call that API
-// waits for the whole minute.
+// no hold. A paused workflow can still get the hold after a shorter wait, or if that call fails. While the workflow is
+// paused, AcquireHold checks again with a backoff of up to a minute.
+//
+// Waits for canceled activities poll the same API, and the waiters of one run share the requests. They identify those
+// activities by type and start time, so they may also wait for canceled activities outside the hold. A worker that may
+// not call that API waits for the whole minute. The release waits for canceled activities in AwaitCanceled, which
+// appears in history but has no status events. AwaitCanceled and ReleaseHold have priority 1, the highest.
 //
 // # Where work waits
 //
@@ -109,6 +112,7 @@ package interceptors
 // If a worker dies, those activities are delivered when their delays end.
 //
 // docs/reference/waiting.md has the rules for who starts next, among workers and on a limited queue.
+// While an attempt waits for a free slot, it keeps its locks for up to 1 s, and its queue's permit for up to Pause.HoldFor.
 //
 // If a worker has been without Redis for 11 s, or has never reached it, another worker may do better. So it requeues an
 // activity after only a second, up to six times, unless the activity has a schedule-to-start timeout. An activity

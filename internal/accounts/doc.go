@@ -33,8 +33,13 @@
 //	an interval  separates requests before the first response, after a pause until one is accepted, and while too many
 //	             are rejected. A success lets one request skip the interval (replacements.go).
 //
-// Any other rejection delays only its own request. After its third rejection, a request causes no more pauses. When a
-// retry is rejected again, two other requests go before the next retry (line.mustYield).
+// Until the first response of a new account arrives, its requests start up to 200 ms apart. A pause lasts for the
+// Retry-After. If there is none, the pause lasts up to about 10 s. The same applies to a Retry-After above MaxWait,
+// because such a long value may be wrong. A rejected request without Retry-After has its own backoff, which doubles from
+// 0.4 to 8 s.
+//
+// A rejection that causes no pause or interval delays only its own request. After its third rejection, a request causes no
+// more pauses. When a retry is rejected again, two other requests go before the next retry (line.mustYield).
 //
 // A 529, or a 503 whose headers report a limit, means that the provider is overloaded, and does not lower the rate.
 // Some gateways limit an account's parallel requests. Once a process has seen such a limit, a rejection with
