@@ -13,13 +13,14 @@ import (
 const (
 	// probePool is the size of the pool for probes, which use one connection at a time.
 	probePool = 2
-	// probeIdle is the time after which an unused connection is closed: a network may drop it between two probes.
-	probeIdle = 3 * time.Second
+	// maxAgeWhileRejected is the age at which the probes' client is replaced although Redis responds to it with errors. A
+	// worker has two monitors, so it then opens two connections to a server in 3 s.
+	maxAgeWhileRejected = 3 * time.Second
 )
 
 // clients chooses the client for each probe. Only the goroutine of the Monitor uses it.
 //
-// Probes have a client of their own, which is replaced after a failure. The next probe then has to connect within its
+// Probes have a client of their own, which is replaced after most failures. The next probe then has to connect within its
 // timeout of one second. The short timeout detects a recovery quickly, but a slower handshake would look like an outage
 // forever. So while probes time out, a spare client connects in the background. If the spare is connected and a probe
 // still times out, the following probes use the spare.
@@ -30,6 +31,7 @@ type clients struct {
 	traffic   *connector // opens connections for the monitored client in the background
 
 	own         redis.UniversalClient // the client that only probes use; nil until the next probe creates it
+	ownSince    time.Time             // when choose last created a client
 	spare       *connector            // connects the spare client; nil unless probes time out
 	spareResult *result               // the spare's last result when the current probe started; may be nil
 }
@@ -47,6 +49,7 @@ func (c *clients) choose(ctx context.Context) (context.Context, redis.UniversalC
 	}
 	if c.own == nil && !c.external {
 		c.own = redisdial.Separate(c.monitored, setProbeOptions)
+		c.ownSince = time.Now()
 	}
 	if c.own != nil {
 		return ctx, c.own
@@ -78,9 +81,7 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	}
 
 	reason := rediserr.ReasonOf(r.err)
-	if !r.usable && reason != rediserr.ReasonDenied {
-		// The next probe gets a new client: this one's connection may be half-open, and a Cluster's
-		// nodes may come back with other addresses.
+	if !r.usable && c.needsNewClient(reason) {
 		_ = c.closeOwn()
 	}
 	switch {
@@ -94,9 +95,29 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	}
 }
 
+// needsNewClient reports whether the probes' client has to be replaced after a probe has failed for this reason. A new
+// client for each probe would cost Redis ten TLS handshakes a second while it tries to recover.
+func (c *clients) needsNewClient(reason rediserr.Reason) bool {
+	_, isCluster := c.own.(*redis.ClusterClient)
+	switch {
+	case reason.AboutConnection(), reason == rediserr.ReasonTLS:
+		return true // the connection may be half-open, and a Cluster's nodes may have other addresses now
+	case reason == rediserr.ReasonReadOnly, reason == rediserr.ReasonMasterDown:
+		return true // the server is a replica, and only a new connection finds the master behind a DNS name or a proxy
+	case reason == rediserr.ReasonDenied:
+		return false
+	case isCluster && reason != rediserr.ReasonClusterDown:
+		return false // the node is still a member, so the client's slot map will show a new master
+	}
+	return time.Since(c.ownSince) >= maxAgeWhileRejected // the server may have been replaced without knowing it
+}
+
 // connectSpare starts to connect the spare client in the background. It does not if the spare's last try reached more
 // servers than the failed probe, because the spare's connections then have to stay free for the probes.
 func (c *clients) connectSpare(failed result) {
+	if c.spare != nil && c.spare.hasReachedNoServer() {
+		c.closeSpare() // it may know only nodes that have left the Cluster
+	}
 	if c.spare == nil {
 		c.spare = newConnector(redisdial.Separate(c.monitored, setSpareOptions), c.key)
 	}
@@ -153,7 +174,9 @@ func setProbeOptions(o *redis.Options) {
 	o.WriteTimeout = probeTimeout
 	o.PoolTimeout = probeTimeout
 	o.PoolSize = probePool
-	o.ConnMaxIdleTime = probeIdle
+	// There are no probes while traffic succeeds, and a new connection may be impossible afterwards, as when DNS is down.
+	// If the network has dropped the idle connection, one probe fails, which is not an outage.
+	o.ConnMaxIdleTime = -1 // no limit
 }
 
 // setSpareOptions configures the spare client, which keeps the timeouts of the monitored client. A probe on the spare

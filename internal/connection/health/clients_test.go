@@ -1,7 +1,9 @@
 package health
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -22,9 +24,15 @@ type network struct {
 	conns     sync.Map     // the address of each open connection
 	hangs     sync.Map     // has the addresses that do not respond
 	dials     atomic.Int64
+
+	dialErr   atomic.Pointer[error]  // if set, new connections fail
+	rejection atomic.Pointer[string] // if set, the error reply to SET
 }
 
 func (n *network) dial(_ context.Context, _, addr string) (net.Conn, error) {
+	if err := n.dialErr.Load(); err != nil {
+		return nil, *err
+	}
 	client, server := net.Pipe()
 	n.dials.Add(1)
 	n.conns.Store(server, addr)
@@ -34,6 +42,9 @@ func (n *network) dial(_ context.Context, _, addr string) (net.Conn, error) {
 		for request := make([]byte, 1024); ; reply, delay = "+OK\r\n", time.Millisecond {
 			if _, err := server.Read(request); err != nil {
 				return
+			}
+			if rejection := n.rejection.Load(); rejection != nil && bytes.HasPrefix(request, []byte("*5\r\n$3\r\nset")) {
+				reply = "-" + *rejection + "\r\n"
 			}
 			select {
 			case <-time.After(delay):
@@ -172,6 +183,62 @@ func TestMonitor_does_not_wait_for_its_spare_client_after_a_hang(t *testing.T) {
 			t.Errorf("got %d open connections after the recovery; want 1", n.open())
 		}
 	})
+}
+
+func TestMonitor_is_down_if_new_connections_are_denied_but_not_if_they_only_fail(t *testing.T) {
+	t.Parallel()
+	for cause, want := range map[error]State{
+		&net.DNSError{Err: "no such host"}:                                       Up,
+		&tls.CertificateVerificationError{}:                                      Down,
+		replyError("ERR invalid password"):                                       Down, // as proxies reply
+		replyError("ERR AUTH <password> called without any password configured"): Down,
+		denied.err: Down,
+	} {
+		for _, isCluster := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				m, _, n := monitorOnNetwork(t, isCluster, false, time.Millisecond)
+				for range 60 { // there are no probes while traffic succeeds
+					m.Observe(nil, rediserr.OK)
+					advance(time.Second / 2)
+				}
+				n.dialErr.Store(&cause)
+				m.Observe(cause, rediserr.Classify(t.Context(), cause))
+				wantStateAfter(t, m, time.Second, want)
+				wantStateAfter(t, m, 10*time.Second, want)
+				n.dialErr.Store(nil)
+				wantStateAfter(t, m, 2*time.Second, Up)
+			})
+		}
+	}
+}
+
+func TestMonitor_rarely_connects_to_a_master_that_rejects_writes(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		reply              string
+		isCluster          bool
+		minDials, maxDials int64 // in 30 s
+	}{
+		{reply: "OOM command not allowed", minDials: 9, maxDials: 10},
+		{reply: "NOREPLICAS Not enough good replicas to write.", minDials: 9, maxDials: 10},
+		{reply: "ERR quota exceeded", minDials: 7, maxDials: 10},
+		{reply: "OOM command not allowed", isCluster: true},
+		{reply: "CLUSTERDOWN The cluster is down", isCluster: true, minDials: 18, maxDials: 20},
+		{reply: "READONLY You can't write against a read only replica.", minDials: 250, maxDials: 450},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m, _, n := monitorOnNetwork(t, test.isCluster, false, time.Millisecond)
+			n.rejection.Store(&test.reply)
+			wantStateAfter(t, m, 2*time.Second, Down)
+			n.dials.Store(0)
+			wantStateAfter(t, m, 30*time.Second, Down)
+			if dials := n.dials.Load(); dials < test.minDials || dials > test.maxDials {
+				t.Errorf("got %d dials; want %+v", dials, test)
+			}
+			n.rejection.Store(nil)
+			wantStateAfter(t, m, time.Second, Up)
+		})
+	}
 }
 
 func TestClients_take_over_only_an_idle_spare_that_has_reached_more_masters(t *testing.T) {

@@ -46,6 +46,12 @@ func (c *connector) start() {
 	}()
 }
 
+// hasReachedNoServer reports whether a try has finished, and no master has responded to the last one.
+func (c *connector) hasReachedNoServer() bool {
+	last := c.last.Load()
+	return last != nil && !last.usable
+}
+
 // connect writes the probes' key to each master. PING would not do: Redis may answer it while all writes hang.
 // The result is usable if a master has responded, and has no error if all have.
 func (c *connector) connect(ctx context.Context) result {

@@ -8,7 +8,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
 // rejectingMaster counts the writes, and rejects the commands that it has an error for.
@@ -50,4 +53,22 @@ func TestProbe_of_a_Cluster_writes_again_only_if_it_has_found_no_failure_yet(t *
 			t.Errorf("%s: got %+v after %d writes; want the reason %q after %d", name, got, writes.Load(), test.want, test.wantWrites)
 		}
 	}
+}
+
+func TestProbes_and_their_spare_client_find_a_Cluster_whose_nodes_were_replaced(t *testing.T) {
+	t.Parallel()
+	seed := mini.Start(t)
+	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{seed.Addr()}, NewClient: redisdial.NewClient})
+	t.Cleanup(func() { _ = client.Close() })
+	p, slow := newTestProber(t, client, testOptions(t)), newTestProber(t, client, testOptions(t))
+	probeSucceeds := func() bool { return p.probe(t.Context()).err == nil }
+	testinfra.Eventually(t, "a probe reaches the old node", probeSucceeds)
+	slow.spare = newConnector(redisdial.Separate(client, setSpareOptions), slow.key)
+
+	mini.ReplaceNode(t, seed, client)
+	testinfra.Eventually(t, "a probe reaches the new node", probeSucceeds)
+	testinfra.Eventually(t, "the spare client reaches the new node", func() bool {
+		slow.connectSpare(timesOut)
+		return slow.spare.last.Load().isBetterThan(timesOut)
+	})
 }

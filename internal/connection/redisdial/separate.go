@@ -2,6 +2,8 @@ package redisdial
 
 import (
 	"context"
+	"slices"
+	"strconv"
 
 	"github.com/redis/go-redis/v9"
 
@@ -11,6 +13,9 @@ import (
 // Separate returns a new client that has its own connections to the same servers as client. The new client does not
 // retry commands, and logs nothing. change adjusts the options for each server. Separate returns nil if client is
 // neither a *redis.Client nor a *redis.ClusterClient.
+//
+// On a Cluster, the new client starts from the masters that client knows now, because the nodes in the URL may be gone. It
+// learns of later changes only while it is used. So replace it after a failure, or use PerServer.
 func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.UniversalClient {
 	switch client := client.(type) {
 	case *redis.Client:
@@ -20,6 +25,7 @@ func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.U
 	case *redis.ClusterClient:
 		cluster := *client.Options()
 		cluster.MaxRedirects = none
+		cluster.Addrs = seedsOf(client)
 		newNodeClient := cluster.NewClient
 		cluster.NewClient = func(node *redis.Options) *redis.Client {
 			o := separateOptions(*node)
@@ -29,6 +35,25 @@ func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.U
 		return quiet(redis.NewClusterClient(&cluster))
 	}
 	return nil
+}
+
+// seedKeys is the number of keys whose masters a new Cluster client starts from. One master that responds is enough.
+const seedKeys = 16
+
+// seedsOf returns the addresses of some masters in a client's slot map, or the configured addresses if it has no slot map
+// yet. It does not wait for Redis, as ForEachMaster would.
+func seedsOf(client *redis.ClusterClient) (addrs []string) {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel() // so that a client without a slot map does not load one
+	for key := range seedKeys {
+		master, err := client.MasterForKey(ctx, strconv.Itoa(key))
+		if err != nil {
+			return slices.Clone(client.Options().Addrs)
+		}
+		addrs = append(addrs, master.Options().Addr)
+	}
+	slices.Sort(addrs)
+	return slices.Compact(addrs)
 }
 
 // none is the value that disables a go-redis option. 0 would select the option's default.

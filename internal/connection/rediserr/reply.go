@@ -42,7 +42,9 @@ func Code(err error) string {
 // IsShutOut reports whether Redis rejected the connection, and not only a command that the
 // user may not call.
 func IsShutOut(err error) bool {
-	return slices.Contains([]string{"NOAUTH", "WRONGPASS", "DENIED"}, Code(err))
+	text, _ := replyText(err)
+	rejectsPassword := strings.HasPrefix(text, "invalid password") || strings.HasPrefix(text, "AUTH <password> called without")
+	return rejectsPassword || slices.Contains([]string{"NOAUTH", "WRONGPASS", "DENIED"}, Code(err))
 }
 
 // IsCommandRejected reports whether Redis has rejected a command, and neither the login nor a known outage is the cause.
