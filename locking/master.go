@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
@@ -24,8 +25,8 @@ const silentAfter = 500 * time.Millisecond
 // master is one Redis master.
 type master struct {
 	client     redis.UniversalClient
-	waiting    redis.UniversalClient // has separate connections for blocking waits; nil if waiters have to poll
-	pollers    chan struct{}         // a semaphore for the waiters that poll at short intervals; see maxQuickPollers
+	waiting    *redisdial.PerServer // has separate connections for blocking waits; nil if waiters have to poll
+	pollers    chan struct{}        // a semaphore for the waiters that poll at short intervals; see maxQuickPollers
 	renewer    *renewer
 	quarantine time.Duration // see Options.Quarantine; 0: none
 	maxSilence time.Duration // silentAfter, except in tests
@@ -44,9 +45,12 @@ type master struct {
 }
 
 func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog.Logger, b *background) *master {
+	waiting := redisdial.NewPerServer(client, func(server *redis.Client) redis.UniversalClient {
+		return waitingClient(server, waitingConnLifetime)
+	})
 	m := &master{
 		client:     client,
-		waiting:    waitingClient(client, waitingConnLifetime),
+		waiting:    waiting,
 		pollers:    make(chan struct{}, maxQuickPollers),
 		renewer:    newRenewer(client),
 		quarantine: quarantine,
@@ -61,9 +65,9 @@ func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog
 		one.AddHook(dialHook(func(net.Conn, error) { changes.Add(1) }))
 		m.oneServer = true
 	}
-	for _, own := range []redis.UniversalClient{m.waiting, m.renewer.spare} {
+	for _, own := range []*redisdial.PerServer{m.waiting, m.renewer.spare} {
 		if own != nil {
-			context.AfterFunc(b.closing, func() { _ = own.Close() }) // interrupts all waits
+			context.AfterFunc(b.closing, own.Close) // interrupts all waits
 		}
 	}
 	return m
@@ -153,7 +157,7 @@ func (m *master) pop(ctx context.Context, w waiter, atMost time.Duration) (permi
 	}
 	ctx, cancel := context.WithTimeout(ctx, atMost+2*pollEvery)
 	defer cancel()
-	server, err := serverOf(ctx, m.waiting, w.keys.queue)
+	server, err := m.waiting.For(ctx, w.keys.queue)
 	if err != nil {
 		return 0, err
 	}

@@ -76,9 +76,13 @@ func TestWaiters_of_a_limit_block_on_one_master_that_responds(t *testing.T) {
 func TestClose_closes_the_clients_that_the_Manager_has_created(t *testing.T) {
 	t.Parallel()
 	m, _ := openEmbedded(t)
-	must(t, m.Close(t.Context()))
 	only := m.masters.(*quorum).masters[0]
-	for _, own := range []redis.UniversalClient{only.waiting, only.renewer.spare} {
+	waiting, err := only.waiting.For(t.Context(), "key")
+	must(t, err)
+	spare, err := only.renewer.spare.For(t.Context(), "key")
+	must(t, err)
+	must(t, m.Close(t.Context()))
+	for _, own := range []redis.UniversalClient{waiting, spare} {
 		testinfra.Eventually(t, "the client is closed", func() bool { return errors.Is(own.Ping(t.Context()).Err(), redis.ErrClosed) })
 	}
 	must(t, only.client.Ping(t.Context()).Err())

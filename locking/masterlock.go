@@ -191,7 +191,7 @@ func (l *masterLock) renew(ctx context.Context, deadline time.Time, ttl time.Dur
 	if l.granted == nil {
 		return errGone
 	}
-	err := l.renewer.send(ctx, deadline, func(ctx context.Context, client redis.UniversalClient) error {
+	err := l.renewer.send(ctx, l.keys.grant, deadline, func(ctx context.Context, client redis.UniversalClient) error {
 		l.scripts = scripter{UniversalClient: client, master: l.master} // a Cluster client finds a new master sooner without a pipeline
 		err := l.granted.Refresh(ctx, ttl, nil)
 		if err == nil {

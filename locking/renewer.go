@@ -28,27 +28,34 @@ const (
 // through a spare client, which has only new connections.
 type renewer struct {
 	client   redis.UniversalClient
-	spare    redis.UniversalClient     // nil if client cannot be copied
+	spare    *redisdial.PerServer      // nil if client cannot be copied
 	failedAt atomic.Pointer[time.Time] // when the main client last failed; reset to nil when the spare client fails too
 }
 
 func newRenewer(client redis.UniversalClient) *renewer {
-	return &renewer{client: client, spare: redisdial.Separate(client, func(o *redis.Options) {
+	return &renewer{client: client, spare: redisdial.NewPerServer(client, spareClient)}
+}
+
+func spareClient(server *redis.Client) redis.UniversalClient {
+	return redisdial.Separate(server, func(o *redis.Options) {
 		o.PoolSize = min(max(o.PoolSize/4, 1), sparePool)
 		o.ConnMaxIdleTime = spareIdle
-	})}
+	})
 }
 
 // renewal sends a request to renew a lease through a client. It fails if the master does not have the lease.
 type renewal func(ctx context.Context, client redis.UniversalClient) error
 
 // send sends a renewal, through the spare client if the main client has failed recently. It gives up at deadline, so
-// that a dead connection does not delay the caller's next attempt.
-func (r *renewer) send(ctx context.Context, deadline time.Time, request renewal) error {
+// that a dead connection does not delay the caller's next attempt. All keys of the request are in the slot of key.
+func (r *renewer) send(ctx context.Context, key string, deadline time.Time, request renewal) error {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	if at := r.failedAt.Load(); at != nil && time.Since(*at) < spareFor {
-		err := request(ctx, r.spare)
+		spare, err := r.spare.For(ctx, key)
+		if err == nil {
+			err = request(ctx, spare)
+		}
 		if err == nil {
 			return nil
 		}
@@ -63,6 +70,9 @@ func (r *renewer) send(ctx context.Context, deadline time.Time, request renewal)
 	err := request(ctx, r.client)
 	if r.spare != nil && isOfConnection(err) {
 		r.failedAt.Store(new(time.Now()))
+		if cluster, isCluster := r.client.(*redis.ClusterClient); isCluster {
+			cluster.ReloadState(ctx) // the retry needs the current slot map, and a dead master sends no redirect
+		}
 	}
 	return err
 }

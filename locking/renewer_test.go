@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
@@ -28,10 +29,11 @@ func TestRenewer_uses_its_spare_client_for_a_while_after_a_connection_has_failed
 		"the spare finds no lock": {first: errOutage, second: errGone, want: []string{"spare", "client"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := renewer{client: new(wrappedClient), spare: new(wrappedClient)}
-			names := map[redis.UniversalClient]string{r.client: "client", r.spare: "spare"}
+			main, spare := new(redis.Client), new(wrappedClient)
+			r := renewer{client: main, spare: redisdial.NewPerServer(main, func(*redis.Client) redis.UniversalClient { return spare })}
+			names := map[redis.UniversalClient]string{main: "client", spare: "spare"}
 			renew := func(result error) (used []string) {
-				wantErr(t, r.send(t.Context(), time.Now().Add(opTimeout), func(_ context.Context, client redis.UniversalClient) error {
+				wantErr(t, r.send(t.Context(), "key", time.Now().Add(opTimeout), func(_ context.Context, client redis.UniversalClient) error {
 					used = append(used, names[client])
 					return result
 				}), result)

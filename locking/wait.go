@@ -53,11 +53,10 @@ func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, permit i
 
 func wakeUpMember(permit int) string { return strconv.Itoa(max(permit, 1)) }
 
-// waitingClient returns a client for blocking waits, so that they take no connections from other
-// commands. It returns nil if it cannot create one.
-func waitingClient(client redis.UniversalClient, connLifetime time.Duration) redis.UniversalClient {
+// waitingClient returns a client for blocking waits on one server, so that they take no connections from other commands.
+func waitingClient(server *redis.Client, connLifetime time.Duration) redis.UniversalClient {
 	const readTimeout = maxBlock + time.Second
-	waiting := redisdial.Separate(client, func(o *redis.Options) {
+	waiting := redisdial.Separate(server, func(o *redis.Options) {
 		o.PoolSize = min(2*o.PoolSize, maxBlockedWaiters)
 		o.PoolTimeout = pollEvery
 		o.MaxIdleConns = 0 // no limit: waits that time out together need their connections again in a moment
@@ -73,12 +72,7 @@ func waitingClient(client redis.UniversalClient, connLifetime time.Duration) red
 			time.AfterFunc(connLifetime+readTimeout, func() { _ = conn.Close() })
 		}
 	})
-	switch waiting := waiting.(type) {
-	case *redis.Client:
-		waiting.AddHook(closeExpired)
-	case *redis.ClusterClient:
-		waiting.OnNewNode(func(node *redis.Client) { node.AddHook(closeExpired) })
-	}
+	waiting.AddHook(closeExpired)
 	return waiting
 }
 
