@@ -5,7 +5,7 @@
 // the new one, and misses what they have saved. Three rules prevent that:
 //
 //   - The master is the server that a majority of the responding sentinels report. A Master queries each of them
-//     every 100 ms, including those that are not in the URL.
+//     every 100 ms, including those that are not in the URL. A sentinel with several addresses has one vote.
 //   - A reply counts only if that majority reported its server less than 300 ms ago. When it reports another
 //     server, all connections to the old one are closed.
 //   - The client uses the new master only after those 300 ms. By then no other client trusts the old one.
@@ -14,7 +14,8 @@
 // acknowledges meanwhile is lost. So as soon as a sentinel reports that it leads a failover, replies wait for its
 // outcome, and go-redis then retries their commands on the new master.
 //
-// The rules do not cover two cases. While no sentinel responds, the client stays with the last master. And a
+// The rules do not cover three cases. While no sentinel responds, the client stays with the last master. In a split
+// network, a client that reaches only the old master and the sentinels beside it stays with that master too. And a
 // process uses its first master immediately, since it cannot know whether that one is new.
 //
 // Not for durability: a failover can still lose writes, if the replica lags or the report comes late.

@@ -1,8 +1,10 @@
 package sentinel
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -70,7 +72,10 @@ func (m *Master) newClient(addr string) *redis.Client {
 
 // poll queries one sentinel repeatedly and records its replies, until ctx is done.
 func (m *Master) poll(ctx context.Context, s *sentinel) {
-	var discoveredAt time.Time
+	var (
+		discoveredAt time.Time
+		lastMaster   string // if the reply changes, a DNS name or a proxy may lead to another sentinel now
+	)
 	for {
 		askedAt := time.Now()
 		answer, err := m.ask(ctx, s)
@@ -82,10 +87,11 @@ func (m *Master) poll(ctx context.Context, s *sentinel) {
 		pause := pollEvery
 		if err != nil {
 			pause = retryEvery
-		} else if time.Since(discoveredAt) > discoverEvery {
+		} else if time.Since(discoveredAt) > discoverEvery || answer.master != lastMaster {
 			m.discover(ctx, s)
 			discoveredAt = time.Now()
 		}
+		lastMaster = answer.master
 		select {
 		case <-time.After(pause - time.Since(askedAt)):
 		case <-ctx.Done():
@@ -120,7 +126,8 @@ func (m *Master) ask(ctx context.Context, s *sentinel) (view, error) {
 	return view{master: net.JoinHostPort(hostAndPort[0], hostAndPort[1]), details: details.Val()}, nil
 }
 
-// discover adds the sentinels that s reaches, and removes those that neither s nor this client reaches.
+// discover adds the sentinels that s reaches, and removes those that neither s nor this client reaches. It also
+// notes their run ids, for sentinel.repeats.
 func (m *Master) discover(ctx context.Context, s *sentinel) {
 	others := redis.NewMapStringStringSliceCmd(ctx, "sentinel", "sentinels", m.options.Name)
 	if err := s.client.Process(ctx, others); err != nil {
@@ -129,16 +136,20 @@ func (m *Master) discover(ctx context.Context, s *sentinel) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	alive := make(map[string]bool)
+	ids := make(map[string]string) // by address
 	for _, other := range others.Val() {
+		addr := net.JoinHostPort(other["ip"], other["port"])
+		ids[addr] = other["runid"]
 		if !strings.Contains(other["flags"], "s_down") {
-			addr := net.JoinHostPort(other["ip"], other["port"])
 			alive[addr] = true
 			m.add(addr)
 		}
 	}
+	s.peers = strings.Join(slices.Sorted(maps.Values(ids)), "")
 
 	var kept []*sentinel
 	for _, known := range m.sentinels {
+		known.id = cmp.Or(ids[known.addr], known.id)
 		if known.configured || known.err == nil || alive[known.addr] {
 			kept = append(kept, known)
 		} else {

@@ -18,6 +18,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -71,7 +72,9 @@ func newDeployment(t *testing.T) *deployment {
 	}
 	for _, s := range d.sentinels {
 		for _, other := range d.sentinels {
-			s.known = append(s.known, []string{"ip", other.Host(), "port", other.Port()})
+			if other != s {
+				s.known = append(s.known, []string{"ip", other.Host(), "port", other.Port(), "runid", "id" + other.Port()})
+			}
 		}
 		if err := s.Server().Register("SENTINEL", s.answer); err != nil {
 			t.Fatal(err)
@@ -82,11 +85,15 @@ func newDeployment(t *testing.T) *deployment {
 
 // clientOf returns a client whose URL names these sentinels.
 func (d *deployment) clientOf(sentinels ...*fakeSentinel) *redis.Client {
-	o := Options{Name: "main", Dial: new(net.Dialer).DialContext, Log: slog.New(slog.DiscardHandler)}
+	var addrs []string
 	for _, s := range sentinels {
-		o.Addrs = append(o.Addrs, s.Addr())
+		addrs = append(addrs, s.Addr())
 	}
-	master := New(o)
+	return d.clientAt(addrs...)
+}
+
+func (d *deployment) clientAt(addrs ...string) *redis.Client {
+	master := New(Options{Name: "main", Addrs: addrs, Dial: new(net.Dialer).DialContext, Log: slog.New(slog.DiscardHandler)})
 	d.Cleanup(master.Close)
 	client := redisdial.NewClient(&redis.Options{Dialer: master.Dial, MaxRetries: 2, ReadTimeout: time.Minute, ContextTimeoutEnabled: true})
 	d.Cleanup(func() { _ = client.Close() })
@@ -147,6 +154,36 @@ func TestClient_ignores_a_minority_of_the_sentinels(t *testing.T) {
 	wrong.master.Store(d.new)
 	if got := d.who(d.clientOf(d.sentinels[:]...)); got != "old" {
 		t.Errorf("got the %s master; want the one that two of three sentinels name", got)
+	}
+}
+
+func TestSentinel_with_two_addresses_has_one_vote(t *testing.T) {
+	t.Parallel()
+	d := newDeployment(t)
+	client := d.clientAt(faultproxy.Start(t, d.sentinels[0].Addr()).Addr())
+	d.who(client)
+	d.awaitQuestions(d.sentinels[1])
+	d.sentinels[1].master.Store(d.new)
+	d.sentinels[2].master.Store(d.new)
+	d.await("the master that two of three sentinels report", func() bool { return d.who(client) == "new" })
+}
+
+func TestMajority_counts_each_sentinel_once_with_its_newest_reply(t *testing.T) {
+	t.Parallel()
+	right, wrong, now := view{master: "right"}, view{master: "wrong"}, time.Now()
+	for name, sentinels := range map[string][]*sentinel{
+		"one address hangs":     {{view: right, peers: "bc"}, {view: right, peers: "bc", askedAt: now}},
+		"the peers are unknown": {{view: right, askedAt: now}, {view: right, askedAt: now}, {view: wrong}},
+		"two know only the third": {
+			{view: right, id: "a", peers: "c", askedAt: now}, {view: right, id: "b", peers: "c", askedAt: now}, {view: wrong, id: "c", peers: "ab"},
+		},
+		"a name leads to another sentinel now": {
+			{view: wrong, peers: "bc", askedAt: now}, {view: right, peers: "bc", askedAt: now}, {view: right, peers: "ac", askedAt: now},
+		},
+	} {
+		if addr, at, _ := majority(sentinels); addr != "right" || !at.Equal(now) {
+			t.Errorf("%s: got the master %q at %v; want the right one at %v", name, addr, at, now)
+		}
 	}
 }
 

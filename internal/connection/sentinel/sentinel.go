@@ -32,6 +32,8 @@ type sentinel struct {
 	view              // its last reply
 	askedAt time.Time // when the query for that reply was sent; zero before the first reply or failure
 	err     error     // why the last query failed
+	id      string    // the run id that other sentinels report for addr; empty if they know the sentinel under another address
+	peers   string    // the sorted run ids of the other sentinels that it knows
 }
 
 // explain adds the sentinel's address or a remedy to the error of a query, so that an operator can act on it.
@@ -53,12 +55,35 @@ func (s *sentinel) votes() bool {
 	return s.master != "" || (s.configured && s.err == nil)
 }
 
+// repeats reports whether s and other are two addresses of one sentinel, with the same vote. That happens when the URL has
+// a DNS name, and the sentinels report each other's IP addresses.
+//
+// The workers' user may not call SENTINEL MYID. But no sentinel lists itself among its peers, so two sentinels have
+// different peers as soon as one of them knows the other.
+func (s *sentinel) repeats(other *sentinel) bool {
+	areDistinct := s.id != "" && other.id != "" && s.id != other.id
+	return !areDistinct && s.peers != "" && s.peers == other.peers && s.master == other.master
+}
+
+// withoutRepeats returns each sentinel once, under the address with the newest reply.
+func withoutRepeats(sentinels []*sentinel) []*sentinel {
+	distinct := make([]*sentinel, 0, len(sentinels))
+	for _, s := range sentinels {
+		if i := slices.IndexFunc(distinct, s.repeats); i < 0 {
+			distinct = append(distinct, s)
+		} else if s.askedAt.After(distinct[i].askedAt) {
+			distinct[i] = s
+		}
+	}
+	return distinct
+}
+
 // majority returns the master that more than half of the voting sentinels report. reportedAt tells how fresh that
 // result is: a majority has reported the master in reply to queries sent at that time or later.
 func majority(sentinels []*sentinel) (addr string, reportedAt time.Time, found bool) {
 	voters := 0
 	votes := make(map[string][]time.Time) // for each master, the query times of the sentinels that report it
-	for _, s := range sentinels {
+	for _, s := range withoutRepeats(sentinels) {
 		if s.votes() {
 			voters++
 		}
