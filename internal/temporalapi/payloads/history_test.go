@@ -86,3 +86,28 @@ func TestBudget_for_the_arguments_of_a_query_is_its_own(t *testing.T) {
 		}
 	}
 }
+
+func TestBudget_of_an_outage_is_shared_by_completions_by_task_token(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, b := t.Context(), newHistoryBudget()
+		fits := func(bytes int) bool {
+			return b.takeInOutage(ctx, routeOf(ctx, converter.StorageDriverWorkflowInfo{}), bytes)
+		}
+		for outage := range 2 {
+			for i := range 10 {
+				if fits(roomInHistory+1) || !fits(roomInHistory) {
+					t.Fatalf("outage %d, completion %d: want room for exactly 2 MB", outage, i)
+				}
+			}
+			if fits(1) {
+				t.Error("there is room for more than 20 MB")
+			}
+			if heartbeatByToken := routeOf(ctx, nil); !b.takeInOutage(ctx, heartbeatByToken, 1) || !b.takeInOutage(ctx, ofCommand, 1) {
+				t.Error("other payloads have no room either")
+			}
+			b.noteStored()
+			<-time.After(betweenOutages + time.Second)
+		}
+	})
+}
