@@ -115,15 +115,34 @@ func lastDeadline(d *Driver) *time.Time {
 	return deadline
 }
 
-func TestRead_may_take_as_long_as_the_clients_ReadTimeout(t *testing.T) {
+func TestRead_may_take_as_long_as_the_clients_PoolTimeout_and_ReadTimeout(t *testing.T) {
 	t.Parallel()
 	for _, scheme := range []string{"redis://", "redis+cluster://"} {
-		d := newDriver(t, redisstate.Options{URL: scheme + mini.Start(t).Addr(), ReadTimeout: 20 * time.Second})
+		d := newDriver(t, redisstate.Options{URL: scheme + mini.Start(t).Addr(), PoolTimeout: 10 * time.Second, ReadTimeout: 10 * time.Second})
 		deadline, began := lastDeadline(d), time.Now()
 		if storeAndReadBack(t, d, payloadOf(10)); deadline.Sub(began) < 20*time.Second {
 			t.Errorf("%s: the first try has %v; want 20s", scheme, deadline.Sub(began))
 		}
 	}
+}
+
+func TestRead_gets_no_time_to_wait_for_a_connection_while_a_master_fails(t *testing.T) {
+	t.Parallel()
+	healthy, failed := mini.Start(t), mini.Start(t)
+	slots := []redis.ClusterSlot{
+		{End: 16382, Nodes: []redis.ClusterNode{{Addr: healthy.Addr()}}},
+		{Start: 16383, End: 16383, Nodes: []redis.ClusterNode{{Addr: failed.Addr()}}},
+	}
+	client := redis.NewClusterClient(&redis.ClusterOptions{
+		ReadTimeout: 10 * time.Second, PoolTimeout: 10 * time.Second,
+		ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil },
+	})
+	t.Cleanup(func() { _ = client.Close() })
+	conn, _, err := newDriver(t, redisstate.Options{Client: client}).connect(t.Context())
+	testinfra.Must(t, err)
+	failed.SetError("LOADING Redis is loading the dataset in memory")
+	conn.Health().Start()
+	testinfra.Eventually(t, "a read gets only the ReadTimeout", func() bool { return firstReadTimeout(conn) == 10*time.Second })
 }
 
 func TestRead_of_a_client_without_a_ReadTimeout_does_not_start_again(t *testing.T) {
