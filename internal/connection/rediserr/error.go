@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 )
 
@@ -63,10 +64,15 @@ func (e *Error) explanation() string {
 	}
 }
 
+// unparsedNumber matches the part of an error of package strconv that repeats its input. go-redis returns such an error
+// if a reply has text in place of a number.
+var unparsedNumber = regexp.MustCompile(`(strconv\.\w+): parsing ".*"`)
+
 // Text returns the text of an error from Redis or its client on one line. Some errors repeat arguments or replies,
 // which may be secret; Text removes them.
 func Text(err error) string {
 	text, _, _ := strings.Cut(err.Error(), ", with args beginning with")
+	text = unparsedNumber.ReplaceAllString(text, "$1")
 	for _, unreadable := range []string{"redis: can't parse", "redis: can't read", "redis: can't marshal", "redis: invalid reply"} {
 		if i := strings.Index(text, unreadable); i >= 0 {
 			text = text[:i+len(unreadable)]
