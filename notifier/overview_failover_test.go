@@ -2,10 +2,12 @@ package notifier
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -157,29 +159,54 @@ func TestOverview_reports_a_gap_after_a_restart_with_another_last_entry(t *testi
 	testinfra.Eventually(t, "the gap", func() bool { return gaps.Load() == 1 })
 }
 
-// narrowLink is a hook that lets a pipeline time out if it reads too many entries.
-type narrowLink struct{}
+// narrowLink is a hook that answers pipelines itself, for use with synctest.
+type narrowLink struct {
+	perEntry   time.Duration
+	maxEntries int   // a larger pipeline times out
+	trips      []int // the size of each pipeline
+}
 
-func (narrowLink) DialHook(next redis.DialHook) redis.DialHook          { return next }
-func (narrowLink) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+func (*narrowLink) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (*narrowLink) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
 
-func (narrowLink) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		if len(cmds) > 50 && cmds[0].Name() == "lrange" {
+func (l *narrowLink) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(_ context.Context, cmds []redis.Cmder) error {
+		l.trips = append(l.trips, len(cmds))
+		<-time.After(time.Duration(len(cmds)) * l.perEntry)
+		if len(cmds) > l.maxEntries {
 			return context.DeadlineExceeded
 		}
-		return next(ctx, cmds)
+		return nil
 	}
 }
 
-func TestOverview_recovers_from_a_reconnect_on_a_narrow_link(t *testing.T) {
+func TestOverview_verifies_as_many_logs_in_a_round_trip_as_its_link_allows(t *testing.T) {
 	t.Parallel()
-	s := newSteppedOverview(t)
-	testinfra.Must(t, s.publisher.Close(t.Context()))
-	s.Overview.hub.log.client.AddHook(narrowLink{})
-	for i := range 60 {
-		s.workflows[strconv.Itoa(i)] = s.workflows["w"]
+	for name, test := range map[string]struct {
+		link        narrowLink
+		logs, calls int
+		want        []int
+	}{
+		"a fast link":                {link: narrowLink{maxEntries: 5000}, logs: 3000, calls: 1, want: []int{50, 100, 200, 400, 800, 1000, 450}},
+		"a narrow link":              {link: narrowLink{maxEntries: 75, perEntry: 40 * time.Millisecond}, logs: 150, calls: 1, want: []int{50, 50, 50}},
+		"only short bursts are fast": {link: narrowLink{maxEntries: 50}, logs: 150, calls: 3, want: []int{50, 100, 50, 50, 50, 50, 100}},
+	} {
+		s := newSteppedOverview(t)
+		testinfra.Must(t, s.publisher.Close(t.Context()))
+		s.Overview.hub.log.client.AddHook(&test.link)
+		ids := make([]string, test.logs)
+		for i := range ids {
+			ids[i] = strconv.Itoa(i)
+			s.workflows[ids[i]] = s.workflows["w"]
+		}
+		synctest.Test(t, func(*testing.T) {
+			for range test.calls {
+				s.reconnects.Add(1)
+				_ = s.verifyAll(ids) // the sizes show where it has failed
+			}
+		})
+		if !slices.Equal(test.link.trips, test.want) {
+			t.Errorf("%s: got round trips of %v logs; want %v", name, test.link.trips, test.want)
+		}
 	}
-	s.reconnects.Add(1)
-	testinfra.Must(t, s.compare())
 }
