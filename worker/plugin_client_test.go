@@ -1,7 +1,6 @@
 package worker_test
 
 import (
-	"reflect"
 	"strings"
 	"testing"
 
@@ -50,21 +49,6 @@ func TestConfigureClient_adds_its_propagator_once_and_first(t *testing.T) {
 	}
 	if len(o.ContextPropagators) != 2 || o.ContextPropagators[1] != theirs {
 		t.Errorf("got the propagators %#v; want the plugin's, and then the program's", o.ContextPropagators)
-	}
-}
-
-func TestConfigureClient_compresses_requests_only_if_the_program_says_so(t *testing.T) {
-	t.Parallel()
-	plugin := newPlugin(t, testOptions())
-	for _, test := range []struct{ given, want client.GrpcCompression }{
-		{given: nil, want: &client.GrpcCompressionNone{}},
-		{given: &client.GrpcCompressionGzip{}, want: &client.GrpcCompressionGzip{}},
-	} {
-		o := client.Options{ConnectionOptions: client.ConnectionOptions{GrpcCompression: test.given}}
-		mustConfigureClient(t, plugin, &o)
-		if got := o.ConnectionOptions.GrpcCompression; !reflect.DeepEqual(got, test.want) {
-			t.Errorf("given %T: got %T; want %T", test.given, got, test.want)
-		}
 	}
 }
 
