@@ -105,6 +105,18 @@ func echoQueries(ctx workflow.Context) error {
 	return workflow.SetQueryHandler(ctx, "echo", func(text string, times int) (string, error) { return strings.Repeat(text, times), nil })
 }
 
+// extendQueries replaces the SDK's timeout of 10 s for a query, in which a busy machine cannot encode megabytes.
+func extendQueries(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	if strings.Contains(method, "Query") {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), testTimeout)
+		defer cancel()
+	}
+	return invoke(ctx, method, request, reply, conn, options...)
+}
+
 // Redis counts as available here, like a Cluster in which one master has just started to fail.
 func TestQueriesAreAnsweredWhileRedisRejectsTheirPayloads(t *testing.T) {
 	t.Parallel()
@@ -117,8 +129,10 @@ func TestQueriesAreAnsweredWhileRedisRejectsTheirPayloads(t *testing.T) {
 		return isPayload
 	})
 	ctx, s := testContext(t), newSetup(t, "redis://"+redis.Addr(), withExternalPayloads)
+	patient := client.ConnectionOptions{DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(extendQueries)}}
+	s.client = dialSetup(t, client.Options{ConnectionOptions: patient, Plugins: []client.Plugin{s.plugin}}).client
 	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) { r.RegisterWorkflow(echoQueries) })
-	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID()}, echoQueries)
+	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}, echoQueries)
 	must(t, run.Get(ctx, nil))
 
 	// In base64, the two arguments together would exceed a workflow's room in history, and so would each result.
