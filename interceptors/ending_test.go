@@ -10,6 +10,8 @@ import (
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 )
 
 // openRuns is a server whose runs are all open. It counts the requests that it has to hold.
@@ -36,7 +38,7 @@ func TestFindEnd_keeps_no_request_open_for_an_evicted_run(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		server := new(openRuns)
-		end, _ := findEnd(t.Context(), new(workerInterceptor), server, new(workflow.Info), codeEnd{how: interrupted})
+		end, _ := findEnd(t.Context(), &workerInterceptor{ends: history.NewReader()}, server, new(workflow.Info), codeEnd{how: interrupted})
 		if end.Status != "" || server.held > 0 {
 			t.Errorf("got the status %q after %d long polls; want neither", end.Status, server.held)
 		}
@@ -46,7 +48,7 @@ func TestFindEnd_keeps_no_request_open_for_an_evicted_run(t *testing.T) {
 func TestFindEnd_forgets_an_evicted_run_when_the_worker_stops(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		w, began := &workerInterceptor{stopped: make(chan struct{})}, time.Now()
+		w, began := &workerInterceptor{stopped: make(chan struct{}), ends: history.NewReader()}, time.Now()
 		time.AfterFunc(time.Second, func() { close(w.stopped) })
 		findEnd(t.Context(), w, new(openRuns), new(workflow.Info), codeEnd{how: interrupted})
 		if took := time.Since(began); took != time.Second {
