@@ -113,14 +113,14 @@ func (f *fakeServer) dispatch(attempt int32, call *Call) (token []byte) {
 		callOf = func(*commonpb.Header) Call { return *call }
 	}
 	token = []byte(rand.Text())
-	Connection{}.arrive(new(workflowservice.PollActivityTaskQueueRequest), &workflowservice.PollActivityTaskQueueResponse{
+	newConnection().arrive(new(workflowservice.PollActivityTaskQueueRequest), &workflowservice.PollActivityTaskQueueResponse{
 		TaskToken: token, Attempt: attempt, WorkflowExecution: &commonpb.WorkflowExecution{WorkflowId: "workflow"},
 		ScheduledTime: timestamppb.Now(), StartToCloseTimeout: durationpb.New(withoutUnits(f.options.startToClose)),
 		RetryPolicy: &commonpb.RetryPolicy{
 			MaximumAttempts: f.options.attempts, BackoffCoefficient: 2,
 			InitialInterval: durationpb.New(f.initialInterval), MaximumInterval: durationpb.New(f.maxInterval),
 		},
-	}, nil, Slot{}, callOf)
+	}, nil, &Worker{CallOf: callOf}, "")
 	c := clockOf(token)
 	c.server.service = f
 	f.t.Cleanup(func() { c.forget() })

@@ -76,7 +76,7 @@ func TestReport_is_sent_after_a_requeue_that_used_up_its_time(t *testing.T) {
 		send := func(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
 			return ctx.Err()
 		}
-		err := Connection{}.Intercept(ofSDK, "", request, nil, nil, send)
+		err := newConnection().Intercept(ofSDK, "", request, nil, nil, send)
 		if err != nil || ofSDK.Err() == nil || server.options.attempts != 2 {
 			t.Errorf("got %v after %v, with %d attempts; want a report after over 10 s, and 2", err, time.Since(server.began), server.options.attempts)
 		}

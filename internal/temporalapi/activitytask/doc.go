@@ -52,6 +52,17 @@
 // So an attempt that ends in the last second of its time makes no request, nor does one after its heartbeat timeout. A
 // slow request for more time can still be late.
 //
+// # At the server's rate limit
+//
+// Connection notices when a namespace is throttled (namespace.go, and package throttling). Its workers then:
+//
+//   - take new waiters only slowly, unless tasks could time out in the queue (waiterlimit.go)
+//   - give up optional requests: most requeues of attempts that can keep waiting, most heartbeats that no timeout
+//     needs, and as a last resort the read before a request for more time
+//   - ask for time earlier and for more of it, so the server notices a dead worker after 2 minutes instead of 30 s
+//   - let waiters resume gradually after an outage
+//   - retry reports for longer than the SDK does (report.go)
+//
 // # The odd numbers
 //
 // An operator may change the same options, and the server does not record who did. So the values encode it:

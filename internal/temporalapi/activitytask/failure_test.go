@@ -85,7 +85,7 @@ func TestEagerTask_has_the_retry_policy_of_its_command(t *testing.T) {
 		TaskToken: []byte(t.Name()), ActivityId: "6", Attempt: 1, WorkflowExecution: &commonpb.WorkflowExecution{WorkflowId: "w"},
 		ScheduledTime: timestamppb.Now(), StartToCloseTimeout: durationpb.New(time.Minute), ScheduleToCloseTimeout: durationpb.New(time.Hour),
 	}
-	Connection{}.arrive(completion, eager, nil, Slot{}, nil)
+	newConnection().arrive(completion, eager, nil, nil, "")
 	c := clockOf(eager.GetTaskToken())
 	defer c.forget()
 

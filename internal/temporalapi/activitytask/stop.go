@@ -19,6 +19,8 @@ func (w *Worker) NoteStop() {
 	w.stoppedAt.CompareAndSwap(nil, &now)
 }
 
+func (w *Worker) isStopping() bool { return w != nil && w.stoppedAt.Load() != nil }
+
 // GraceLeft returns how much longer waits may continue while the worker stops. The grace period starts with the stop, and lasts
 // for a third of the stop timeout, or 10 s if that is shorter. Call GraceLeft when the SDK has reported the stop. w may be nil.
 func (w *Worker) GraceLeft() time.Duration {
@@ -29,11 +31,11 @@ func (w *Worker) GraceLeft() time.Duration {
 }
 
 // GraceFromNow returns how long a wait may continue from now on while the worker stops. Unlike with GraceLeft, a wait
-// that starts late in the stop still gets a grace period. A period below maxStopGrace ends just before the stop
-// timeout at the latest: with a timeout of 6 s it is 2 s at first, and 1 s after 4 s.
+// that starts late in the stop still gets a grace period.
 //
-// A grace period of maxStopGrace is never shortened. The SDK stops activities only after local activities, so
-// activities may have much more time left than the stop timeout suggests.
+// With a stop timeout below 30 s, the grace period is shortened to leave time for the attempt's report. With a longer
+// timeout it is never shortened. The SDK stops activities only after local activities, so activities may have much more
+// time left than the stop timeout suggests.
 func (w *Worker) GraceFromNow() time.Duration {
 	if w == nil || w.stopGrace() == maxStopGrace {
 		return maxStopGrace

@@ -1,0 +1,230 @@
+package interceptors
+
+import (
+	"testing"
+	"time"
+
+	commandpb "go.temporal.io/api/command/v1"
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/serviceerror"
+	taskqueuepb "go.temporal.io/api/taskqueue/v1"
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/workflow"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/internal/testinfra"
+)
+
+const ownNamespace = client.DefaultNamespace
+
+var errTemporalDown = serviceerror.NewUnavailable("connection refused")
+
+func TestThrottling_a_report_is_retried_only_after_a_wait(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		outage, startToClose time.Duration
+		err                  error
+		method               string
+		want                 int
+	}{
+		"a result":           {outage: 2 * time.Second, err: errThrottled, method: results, want: 1},
+		"a requeue":          {outage: time.Hour, err: errThrottled, method: failures, want: 1},
+		"Temporal is down":   {outage: 2 * time.Second, err: errTemporalDown, method: results, want: 1},
+		"no wait":            {err: errThrottled, method: results},
+		"after the deadline": {outage: 2 * time.Second, startToClose: time.Minute, err: errThrottled, method: results},
+		"a final error":      {outage: 2 * time.Second, err: serviceerror.NewNotFound("completed"), method: results},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simulate(t, test.outage, func(_ *testing.T, s *simulation) {
+				s.fail(test.err, test.method)
+				s.schedule(1, On, workflow.ActivityOptions{StartToCloseTimeout: test.startToClose})
+				s.runUntil(100 * time.Second)
+				s.fail(nil, test.method)
+				s.want(103*time.Second, test.method, test.want, test.want)
+			})
+		})
+	}
+}
+
+func TestThrottling_a_report_that_competes_with_waiters_is_retried(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Minute)
+		s.schedule(1, On, workflow.ActivityOptions{})
+		s.runUntil(time.Second)
+		s.fail(errThrottled, results)
+		s.schedule(1, Off, workflow.ActivityOptions{})
+		s.runUntil(30 * time.Second)
+		s.fail(nil, results)
+		s.want(33*time.Second, results, 1, 1)
+	})
+}
+
+func TestThrottling_reports_delay_a_stop_only_while_Temporal_responds(t *testing.T) {
+	t.Parallel()
+	for err, want := range map[error]time.Duration{errThrottled: 40 * time.Second, errTemporalDown: 20 * time.Second} {
+		simulate(t, 2*time.Second, func(t *testing.T, s *simulation) {
+			s.fail(err, results)
+			s.schedule(1, On, workflow.ActivityOptions{})
+			time.AfterFunc(40*time.Second, func() { s.fail(nil, results) })
+			s.runUntil(20 * time.Second)
+			s.stop()
+			if got := time.Since(s.started); got < want || got > want+3*time.Second {
+				t.Errorf("%v: the worker has stopped after %v; want %v", err, got, want)
+			}
+		})
+	}
+}
+
+func TestThrottling_skips_early_requeues_in_its_own_namespace(t *testing.T) {
+	t.Parallel()
+	for namespace, want := range map[string]struct{ requeues, warnings int }{ownNamespace: {warnings: 1}, "other": {requeues: 5}} {
+		simulate(t, time.Hour, func(t *testing.T, s *simulation) {
+			s.throttle(namespace, time.Minute)
+			s.schedule(5, On, workflow.ActivityOptions{})
+			s.want(50*time.Second, failures, want.requeues, want.requeues)
+			if got := s.warnings(); got != want.warnings {
+				t.Errorf("with %s throttled, the worker has logged %d warnings; want %d", namespace, got, want.warnings)
+			}
+		})
+	}
+}
+
+func TestThrottling_neither_delays_nor_warns_without_waiters(t *testing.T) {
+	t.Parallel()
+	simulate(t, 0, func(t *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Minute)
+		s.schedule(100, On, workflow.ActivityOptions{})
+		s.want(time.Second, results, 100, 100)
+		if got := s.warnings(); got > 0 {
+			t.Errorf("the worker has logged %d warnings", got)
+		}
+	})
+}
+
+func TestThrottling_lets_waiters_grow_slowly_and_never_stops_polls(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, 5*time.Minute)
+		s.schedule(500, On, workflow.ActivityOptions{})
+		s.want(time.Second, polls, 20, 24)
+		s.want(59*time.Second, polls, 40, 55)
+		s.want(5*time.Minute, polls, 150, 250) // requeued waiters are not replaced
+	})
+}
+
+func TestThrottling_for_a_moment_blocks_a_shared_queue_only_briefly(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, 3*time.Second)
+		s.schedule(200, On, workflow.ActivityOptions{})
+		s.schedule(1, Off, workflow.ActivityOptions{})
+		s.want(15*time.Second, results, 1, 1)
+	})
+}
+
+func TestThrottling_leaves_no_activity_in_a_queue_where_it_can_time_out(t *testing.T) {
+	t.Parallel()
+	const all, few = 100, 20
+	polled := func(pause Mode, o workflow.ActivityOptions) func(*simulation) {
+		return func(s *simulation) { s.schedule(1, pause, o) }
+	}
+	scheduled := func(queue, activityType string) func(*simulation) {
+		command := &commandpb.Command{Attributes: &commandpb.Command_ScheduleActivityTaskCommandAttributes{
+			ScheduleActivityTaskCommandAttributes: &commandpb.ScheduleActivityTaskCommandAttributes{
+				TaskQueue: &taskqueuepb.TaskQueue{Name: queue}, ActivityType: &commonpb.ActivityType{Name: activityType},
+				ScheduleToStartTimeout: durationpb.New(time.Minute),
+			},
+		}}
+		return func(s *simulation) {
+			completion := &workflowservice.RespondWorkflowTaskCompletedRequest{Namespace: ownNamespace, Commands: []*commandpb.Command{command}}
+			_, err := s.service.RespondWorkflowTaskCompleted(s.t.Context(), completion)
+			testinfra.Must(s.t, err)
+		}
+	}
+	for name, test := range map[string]struct {
+		first func(*simulation)
+		want  int
+	}{
+		"schedule-to-start":           {first: polled(On, workflow.ActivityOptions{ScheduleToStartTimeout: time.Minute}), want: all},
+		"schedule-to-close":           {first: polled(On, workflow.ActivityOptions{ScheduleToCloseTimeout: 2 * time.Hour}), want: all},
+		"an activity without Redis":   {first: polled(Off, workflow.ActivityOptions{ScheduleToCloseTimeout: time.Minute}), want: all},
+		"no timeout":                  {first: polled(Off, workflow.ActivityOptions{}), want: few},
+		"a workflow's run timeout":    {first: polled(Off, workflow.ActivityOptions{ScheduleToCloseTimeout: 24 * time.Hour}), want: few},
+		"not polled yet":              {first: scheduled("queue", "act"), want: all},
+		"another task queue":          {first: scheduled("other", "act"), want: few},
+		"a hold awaits cancellations": {first: scheduled("queue", hold.AwaitActivity), want: few},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+				s.throttle(ownNamespace, time.Minute)
+				test.first(s)
+				s.schedule(all, On, workflow.ActivityOptions{})
+				s.want(time.Second, polls, test.want, test.want+5)
+			})
+		})
+	}
+}
+
+// queueTimeout lets a throttled worker take any number of waiters.
+var queueTimeout = workflow.ActivityOptions{ScheduleToStartTimeout: time.Minute}
+
+func TestThrottling_spreads_optional_requeues_but_not_those_of_a_stop(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Minute)
+		s.schedule(100, On, queueTimeout)
+		s.want(70*time.Second, failures, 16, 20)
+		s.stop()
+		s.want(70*time.Second, failures, 100, 100)
+		s.want(70*time.Second, updates, 200, 200)
+	})
+}
+
+func TestThrottling_spreads_the_end_of_an_outage(t *testing.T) {
+	t.Parallel()
+	simulate(t, 5*time.Second, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Minute)
+		s.schedule(200, On, queueTimeout)
+		s.want(6*time.Second, heartbeats, 40, 65)
+		s.fail(errThrottled, results)
+		s.want(7*time.Second, heartbeats, 40, 70)
+		s.fail(nil, results)
+		s.want(15*time.Second, results, 200, 200)
+	})
+}
+
+func TestThrottling_makes_only_optional_heartbeats_rarer(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		timeout, throttledFor time.Duration
+		want                  int
+	}{
+		{timeout: 10 * time.Second, want: 12},
+		{timeout: 10 * time.Second, throttledFor: time.Minute, want: 12},
+		{want: 2},
+		{throttledFor: time.Minute},
+	} {
+		simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+			s.throttle(ownNamespace, test.throttledFor)
+			s.schedule(1, On, workflow.ActivityOptions{HeartbeatTimeout: test.timeout, ScheduleToStartTimeout: time.Minute})
+			s.want(59*time.Second, heartbeats, test.want, test.want)
+		})
+	}
+}
+
+func TestThrottling_asks_earlier_for_more_time(t *testing.T) {
+	t.Parallel()
+	simulate(t, 59*time.Second, func(_ *testing.T, s *simulation) {
+		s.schedule(1, On, workflow.ActivityOptions{StartToCloseTimeout: 30 * time.Second})
+		s.runUntil(2 * time.Second)
+		s.throttle(ownNamespace, time.Minute)
+		s.want(16*time.Second, updates, 2, 2)
+		s.fail(errThrottled, updates)
+		s.want(65*time.Second, results, 1, 1)
+	})
+}

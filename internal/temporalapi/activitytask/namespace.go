@@ -1,0 +1,173 @@
+package activitytask
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"golang.org/x/time/rate"
+
+	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/internal/temporalapi/throttling"
+)
+
+// namespace has the state of one Temporal namespace on one Connection: whether the server throttles it, and what its
+// workers share because of that. It is safe for concurrent use. A task that did not come through a Connection has a nil
+// namespace, which is never throttled.
+type namespace struct {
+	logger *slog.Logger
+	queues sync.Map // has a *taskQueue for the name of each task queue that is polled for activities
+
+	throttled    throttling.Period
+	overloadedAt atomic.Pointer[time.Time] // see isOverloaded; may be nil
+	affectedAt   atomic.Pointer[time.Time] // when noteWaiter was first called in the last period, or nil
+	warnings     rate.Sometimes
+
+	// These apply only while the namespace is throttled.
+	requeueing               chan struct{}
+	optionalRequeues         *rate.Limiter
+	fastResumes, slowResumes *rate.Limiter
+}
+
+const (
+	// minWarningInterval keeps a namespace that reaches its limit again and again from filling the log.
+	minWarningInterval = 10 * time.Minute
+	// optionalRequeuesPerSecond spreads the requeues of waits that reach their time limit together. Their requests rank
+	// above polls, so no task would be polled until the last requeue is over, and the first would time out in the queue.
+	// The rate is higher than the one at which a throttled worker gains waiters (waiterInterval).
+	optionalRequeuesPerSecond = 1
+	// After an outage, waiters resume at the higher of these rates, and at the lower one while the namespace is overloaded.
+	// Each sends a heartbeat and soon a result. All of these at the same moment would crowd out the requests for more
+	// time, and the heartbeats of unrelated activities.
+	fastResumesPerSecond = 50
+	slowResumesPerSecond = 2
+)
+
+func newNamespace(name string, logger *slog.Logger) *namespace {
+	return &namespace{
+		logger:           logger.With("op", "activity", "temporal_namespace", name),
+		warnings:         rate.Sometimes{Interval: minWarningInterval},
+		requeueing:       make(chan struct{}, cap(requeueing)),
+		optionalRequeues: rate.NewLimiter(optionalRequeuesPerSecond, cap(requeueing)),
+		fastResumes:      rate.NewLimiter(fastResumesPerSecond, fastResumesPerSecond/5),
+		slowResumes:      rate.NewLimiter(slowResumesPerSecond, 1),
+	}
+}
+
+func (n *namespace) isThrottled() bool {
+	if n == nil {
+		return false
+	}
+	_, lasts := n.throttled.Current()
+	return lasts
+}
+
+// isOverloaded reports whether the rate limit has just rejected an update, a heartbeat or a result. The server rejects these
+// last, and attempts time out without them.
+func (n *namespace) isOverloaded() bool {
+	if n == nil {
+		return false
+	}
+	at := n.overloadedAt.Load()
+	return at != nil && time.Since(*at) < recently
+}
+
+// requeueTurns returns the channel that limits concurrent requeues. The requeues of a throttled namespace are slow, and
+// must not delay those of other namespaces.
+func (n *namespace) requeueTurns() chan struct{} {
+	if n.isThrottled() {
+		return n.requeueing
+	}
+	return requeueing
+}
+
+// allowOptionalRequeue reports whether an attempt that could keep waiting in the worker may be requeued now.
+func (n *namespace) allowOptionalRequeue() bool {
+	return !n.isThrottled() || n.optionalRequeues.Allow()
+}
+
+// allowResume reports whether a waiter of a throttled namespace may resume now.
+func (n *namespace) allowResume() bool {
+	if n.isOverloaded() {
+		return n.slowResumes.Allow()
+	}
+	return n.fastResumes.Allow()
+}
+
+// noteRejection records that a rate limit has rejected a request. Only the requests of workers count, because others,
+// such as lists of workflows, have limits of their own.
+func (n *namespace) noteRejection(request any) {
+	switch request.(type) {
+	case *workflowservice.UpdateActivityOptionsRequest, *workflowservice.UpdateActivityExecutionOptionsRequest,
+		*workflowservice.RecordActivityTaskHeartbeatRequest, *workflowservice.RespondActivityTaskCompletedRequest:
+		n.overloadedAt.Store(new(time.Now()))
+		n.throttled.NoteRejection()
+	case *workflowservice.PollActivityTaskQueueRequest, *workflowservice.PollWorkflowTaskQueueRequest,
+		*workflowservice.RespondActivityTaskFailedRequest, *workflowservice.RespondActivityTaskCanceledRequest:
+		n.throttled.NoteRejection()
+	}
+}
+
+// noteWaiter records that an attempt waits or has waited. If the namespace is throttled, it logs one warning for that period.
+func (n *namespace) noteWaiter() {
+	if !n.isThrottled() || n.hasThrottledWaiters() {
+		return
+	}
+	n.affectedAt.Store(new(time.Now()))
+	n.warnings.Do(func() {
+		n.logger.Warn("Temporal's rate limit is rejecting requests while activities wait in this worker, so they and their task queue are delayed; " +
+			"use a queue limit or a separate task queue, or raise the namespace's limit (docs/scaling.md#temporals-rate-limit)")
+	})
+}
+
+// hasThrottledWaiters reports whether the namespace is throttled, and attempts have waited since that started.
+func (n *namespace) hasThrottledWaiters() bool {
+	if n == nil {
+		return false
+	}
+	start, lasts := n.throttled.Current()
+	affectedAt := n.affectedAt.Load()
+	return lasts && affectedAt != nil && !affectedAt.Before(start)
+}
+
+// queue returns the task queue with this name, and creates it at the first call.
+func (n *namespace) queue(name string) *taskQueue {
+	found, ok := n.queues.Load(name)
+	if !ok {
+		found, _ = n.queues.LoadOrStore(name, &taskQueue{namespace: n})
+	}
+	queue, _ := found.(*taskQueue)
+	return queue
+}
+
+// noteScheduled looks for timeouts among the activities that a workflow task schedules. The workers of the connection
+// then know of such an activity even if it is at the end of a backlog.
+func (n *namespace) noteScheduled(completion *workflowservice.RespondWorkflowTaskCompletedRequest) {
+	for _, command := range completion.GetCommands() {
+		scheduled := command.GetScheduleActivityTaskCommandAttributes()
+		if scheduled.GetScheduleToStartTimeout().AsDuration() > 0 || scheduled.GetScheduleToCloseTimeout().AsDuration() > 0 {
+			n.noteTimeout(scheduled.GetTaskQueue().GetName(), scheduled.GetActivityType().GetName())
+		}
+	}
+}
+
+// noteTimeout records that an activity can time out in its task queue.
+func (n *namespace) noteTimeout(queue, activityType string) {
+	if n == nil || activityType == hold.AwaitActivity { // the timeout of that activity ends a wait, and fails nothing
+		return
+	}
+	// Skip the task queues of other processes. With sessions, their number has no bound.
+	if _, isPolled := n.queues.Load(queue); isPolled {
+		n.queue(queue).hasTimeouts.Store(true)
+	}
+}
+
+// taskQueue has the state of a task queue that a Connection polls for activities.
+type taskQueue struct {
+	namespace *namespace
+	// hasTimeouts is true once an activity of the queue has had a schedule-to-start or schedule-to-close timeout. Both
+	// keep counting while a task is queued, and Temporal retries neither.
+	hasTimeouts atomic.Bool
+}

@@ -1,0 +1,206 @@
+package activitytask
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/temporalapi/throttling"
+)
+
+// Package interceptors tests the other rules for throttling, with a whole worker.
+
+func newConnection() *Connection { return &Connection{Logger: slog.New(slog.DiscardHandler)} }
+
+// throttle puts a clock into a namespace whose rate limit has just rejected this request.
+func throttle(c *Clock, request any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.task.namespace = newConnection().namespace("")
+	c.task.namespace.noteRejection(request)
+}
+
+// throttledServer accepts reads of the options, and throttles changes and pauses.
+type throttledServer struct{ *fakeServer }
+
+func (s throttledServer) UpdateActivityOptions(
+	ctx context.Context, r *workflowservice.UpdateActivityOptionsRequest, _ ...grpc.CallOption,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
+	if len(r.GetUpdateMask().GetPaths()) > 0 {
+		return nil, errThrottled
+	}
+	return s.fakeServer.UpdateActivityOptions(ctx, r)
+}
+
+func (throttledServer) PauseActivity(
+	context.Context, *workflowservice.PauseActivityRequest, ...grpc.CallOption,
+) (*workflowservice.PauseActivityResponse, error) {
+	return nil, errThrottled
+}
+
+func (throttledServer) RecordActivityTaskHeartbeat(
+	context.Context, *workflowservice.RecordActivityTaskHeartbeatRequest, ...grpc.CallOption,
+) (*workflowservice.RecordActivityTaskHeartbeatResponse, error) {
+	return new(workflowservice.RecordActivityTaskHeartbeatResponse), nil
+}
+
+func TestRequeue_fails_if_its_update_or_pause_is_throttled(t *testing.T) {
+	t.Parallel()
+	for _, scheduleToClose := range []time.Duration{0, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			c, ctx, server := begin(t, options{startToClose: time.Minute, scheduleToClose: scheduleToClose, attempts: 1})
+			c.server.service, c.heartbeats = throttledServer{server}, newHeartbeats(c.server, nil, nil)
+			if isRequeued := c.Requeue(ctx, ForRedis, time.Minute); isRequeued || c.unpauseWithin != nil {
+				t.Errorf("requeued: %v, paused: %v; want neither, since the server has changed nothing", isRequeued, c.unpauseWithin != nil)
+			}
+		})
+	}
+}
+
+func TestRetry_tries_a_throttled_request_about_every_second(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for range 50 { // the delays are random
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			tries := 0
+			err := retry(ctx, func() error {
+				tries++
+				if !backoff.Sleep(ctx, 200*time.Millisecond) {
+					return ctx.Err()
+				}
+				return errThrottled
+			})
+			cancel()
+			if tries < 20 || tries > 40 || !throttling.IsThrottled(err) {
+				t.Fatalf("got %v after %d tries; want the server's error after about 30", err, tries)
+			}
+		}
+	})
+}
+
+func TestRetry_does_not_forget_a_lost_response_after_throttled_tries(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		next := serviceerror.NewUnavailable("connection reset by peer")
+		err := withRequestTimeout(func(ctx context.Context) error {
+			return retry(ctx, func() (err error) {
+				err, next = next, errThrottled
+				return err
+			})
+		})
+		if err == nil || throttling.IsThrottled(err) {
+			t.Errorf("got %v, although the first try may have been executed", err)
+		}
+	})
+}
+
+func TestAsk_skips_its_read_only_while_updates_are_rejected(t *testing.T) {
+	t.Parallel()
+	for rejected, want := range map[any]int{
+		new(workflowservice.UpdateActivityOptionsRequest): 1,
+		new(workflowservice.PollActivityTaskQueueRequest): 2,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _, server := begin(t, options{startToClose: time.Second})
+			throttle(c, rejected)
+			defer c.Pause(ForRedis)()
+			<-time.After(2 * time.Second)
+			server.mu.Lock()
+			defer server.mu.Unlock()
+			if server.requests != want || server.timedOut() {
+				t.Errorf("%T: got %d requests and %+v; want more time after %d", rejected, server.requests, server.options, want)
+			}
+		})
+	}
+}
+
+func TestResult_ends_a_throttled_request_for_more_time(t *testing.T) {
+	t.Parallel()
+	c, _, _ := begin(t, options{startToClose: time.Hour})
+	throttle(c, new(workflowservice.UpdateActivityOptionsRequest))
+	asking := make(chan context.Context)
+	c.server.service = blockedServer{requests: asking}
+	c.allWaits = time.Second
+	c.updating.Lock()
+	go func() {
+		defer c.updating.Unlock()
+		c.ask()
+	}()
+	request := <-asking
+	result := &workflowservice.RespondActivityTaskCompletedRequest{TaskToken: []byte(c.task.token)}
+	send := func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error { return nil }
+	if err := newConnection().Intercept(t.Context(), "", result, nil, nil, send); err != nil || !errors.Is(request.Err(), context.Canceled) {
+		t.Errorf("the report returned %v, and the request for more time %v; want that request to be canceled", err, request.Err())
+	}
+}
+
+// blockedServer passes the context of an update on, and responds when it is done.
+type blockedServer struct {
+	workflowservice.WorkflowServiceClient
+	requests chan context.Context
+}
+
+func (s blockedServer) UpdateActivityOptions(
+	ctx context.Context, _ *workflowservice.UpdateActivityOptionsRequest, _ ...grpc.CallOption,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
+	s.requests <- ctx
+	<-ctx.Done()
+	return nil, errThrottled
+}
+
+func TestHeartbeat_of_the_code_is_retried_if_it_competes_with_waiters(t *testing.T) {
+	t.Parallel()
+	for _, hasWaiters := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _, server := begin(t, options{startToClose: time.Hour})
+			c.heartbeats = newHeartbeats(c.server, nil, nil)
+			request := new(workflowservice.RecordActivityTaskHeartbeatRequest)
+			throttle(c, request)
+			if hasWaiters {
+				c.task.namespace.noteWaiter()
+			}
+			ofSDK, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			defer cancel()
+			err := sendHeartbeat(ofSDK, c, request, func(ctx context.Context) error {
+				if time.Since(server.began) < 10*time.Second {
+					return errThrottled
+				}
+				return ctx.Err()
+			})
+			if (err == nil) != hasWaiters {
+				t.Errorf("with waiters: %v; got %v", hasWaiters, err)
+			}
+		})
+	}
+}
+
+func TestReport_of_a_paused_activity_does_not_outlast_a_stop(t *testing.T) {
+	t.Parallel()
+	retries := reportRetries{worker: new(Worker), deadline: time.Now().Add(time.Hour), hasWaited: true, isPaused: true}
+	before := retries.continueAfter(errThrottled)
+	retries.worker.NoteStop()
+	if after := retries.continueAfter(errThrottled); !before || after {
+		t.Errorf("retried before the stop: %v, during it: %v; want only before", before, after)
+	}
+}
+
+func TestNamespace_is_throttled_only_by_requests_of_workers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newConnection().namespace("")
+		if n.noteRejection(new(workflowservice.ListWorkflowExecutionsRequest)); n.isThrottled() || n.requeueTurns() != requeueing {
+			t.Error("a rejected list has throttled the namespace")
+		}
+		if n.noteRejection(new(workflowservice.PollActivityTaskQueueRequest)); !n.isThrottled() || n.requeueTurns() == requeueing {
+			t.Error("after a rejected poll, the namespace's requeues still delay those of others")
+		}
+	})
+}
