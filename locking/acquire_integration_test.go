@@ -38,10 +38,10 @@ func TestLease_takes_one_round_trip_each_way(t *testing.T) {
 	}
 }
 
-// lockRules are the ACL rules for lock masters in docs/acl.md.
+// lockRules are the ACL rules for lock masters in docs/acl.md, without +copy, which only an older doctor needs.
 var lockRules = []string{
 	"on", ">pw", "resetkeys", "~temporal-redis:*", "resetchannels", "-@all", "+ping", "+info", "+time", "+evalsha", "+eval", "+set", "+get",
-	"+getrange", "+del", "+pexpire", "+expire", "+copy", "+zrem", "+zadd", "+zincrby", "+bzpopmin", "+client|setname",
+	"+getrange", "+del", "+pexpire", "+expire", "+zrem", "+zadd", "+zincrby", "+bzpopmin", "+client|setname",
 }
 
 func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {

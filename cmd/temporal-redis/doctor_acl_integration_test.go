@@ -73,6 +73,28 @@ func TestDoctor_passes_lock_masters_with_the_documented_user_and_with_that_of_ea
 	wantNoKeysOfDoctor(t, master)
 }
 
+func TestDoctor_names_the_commands_that_are_taken_from_the_shipped_user(t *testing.T) {
+	t.Parallel()
+	users, err := os.ReadFile("../../deploy/redis/users.acl")
+	must(t, err)
+	shipped := regexp.MustCompile(`user worker .*`).FindString(string(users))
+	const noCleanup = "workers cannot clean up status events when Redis gets full; grant "
+	for taken, want := range map[string]finding{
+		"":                      {Status: statusOK, Text: "may call all commands"},
+		"-copy":                 {Status: statusOK, Text: "may call all commands"},
+		"-hkeys -llen -lindex":  {Status: statusWarn, Text: "so " + noCleanup + "+hkeys +lindex +llen ("},
+		"-llen -client|setname": {Status: statusWarn, Text: "cannot count waiters, and " + noCleanup + "+client|setname +llen ("},
+		"-llen -zadd":           {Status: statusFail, Text: "grant +llen +zadd ("},
+	} {
+		t.Run("worker"+taken, func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t, redistest.WithACLFile(strings.TrimSpace(shipped+" "+taken)))
+			_, found := runDoctor(t, map[string]string{"REDIS_URL": server.URLFor("worker", "SECRET")})
+			wantFinding(t, found, "configs commands", want.Status, want.Text)
+		})
+	}
+}
+
 type note struct{ Text string }
 
 func critical(ctx workflow.Context, ref redisstate.Ref) error {

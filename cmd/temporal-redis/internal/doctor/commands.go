@@ -35,7 +35,7 @@ func (c call) arguments(key string) (args []any) {
 var (
 	// lockCalls cover all commands that the plugin uses on a lock master.
 	lockCalls = []call{
-		"set KEY 1 px 10000", "get KEY", "getrange KEY 0 0", "copy KEY KEY", "zadd KEY 1 m", "zincrby KEY 1 m", "zrem KEY m",
+		"set KEY 1 px 10000", "get KEY", "getrange KEY 0 0", "zadd KEY 1 m", "zincrby KEY 1 m", "zrem KEY m",
 		"bzpopmin KEY 0.01", "evalsha 0 0", "eval return 0", "time", "client|setname doctor", "expire KEY 10", "pexpire KEY 10000", "del KEY",
 	}
 	otherCalls = []call{
@@ -45,6 +45,8 @@ var (
 		"zcard KEY", "zcount KEY 0 0", "zmscore KEY m", "zrange KEY 0 0", "zrangebyscore KEY 0 0", "zremrangebyscore KEY 0 0", "zscan KEY 0",
 		"del KEY", "multi", "exec",
 	}
+	// cleanupCalls are needed only to pack and delete status events when Redis gets full.
+	cleanupCalls = []call{"hkeys KEY", "llen KEY", "lindex KEY 0"}
 	// clusterCalls are needed only on a Cluster, where the client sends ASKING before a command whose slot is migrating.
 	clusterCalls = []call{"asking"}
 	// newRedislockCalls are needed only by programs that upgrade bsm/redislock to 0.10.
@@ -120,19 +122,34 @@ func isDeniedExec(err error) bool {
 	return redis.IsExecAbortError(err) && strings.Contains(err.Error(), "NOPERM")
 }
 
-// addCommands adds the finding about missing commands. Workers can do without the subcommands of CLIENT.
+// addCommands adds the finding about missing commands. It is only a warning if workers can run without all of them.
 func addCommands(d *doctorCommand, name string, missing, missingForUpgrade []string) {
 	const complete = "the user may call all commands that the plugin uses"
-	lacksRequired := slices.ContainsFunc(missing, func(command string) bool { return !strings.HasPrefix(command, "client|") })
+	lacksRequired := slices.ContainsFunc(missing, func(command string) bool { return effectOfMissing(command) == "" })
 	grant := func(commands []string) string { return "grant +" + strings.Join(commands, " +") + " (docs/acl.md)" }
 	switch {
 	case lacksRequired:
 		d.add(statusFail, name, "commands", "commands that the plugin needs are denied to the user, or Redis does not have them; %s", grant(missing))
 	case len(missing) > 0:
-		d.add(statusWarn, name, "commands", "an optional command is denied, so temporal-redis locks cannot count waiters; %s", grant(missing))
+		var effects []string
+		for _, command := range missing {
+			effects = append(effects, effectOfMissing(command))
+		}
+		d.add(statusWarn, name, "commands", "an optional command is denied, so %s; %s", strings.Join(slices.Compact(effects), ", and "), grant(missing))
 	case len(missingForUpgrade) > 0:
 		d.add(statusOK, name, "commands", "%s; before a program upgrades bsm/redislock to 0.10, %s", complete, grant(missingForUpgrade))
 	default:
 		d.add(statusOK, name, "commands", complete)
 	}
+}
+
+// effectOfMissing returns what does not work without an optional command, or "" if the command is required.
+func effectOfMissing(command string) string {
+	switch {
+	case strings.HasPrefix(command, "client|"):
+		return "temporal-redis locks cannot count waiters"
+	case slices.ContainsFunc(cleanupCalls, func(c call) bool { return c.command() == command }):
+		return "workers cannot clean up status events when Redis gets full"
+	}
+	return ""
 }

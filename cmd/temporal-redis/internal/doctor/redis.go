@@ -47,7 +47,7 @@ func checkRedis(ctx context.Context, d *doctorCommand, env cli.Lookup) {
 		return
 	}
 
-	report, usable := checkDeployment(ctx, d, "configs", configs, space, slices.Concat(lockCalls, otherCalls))
+	report, usable := checkDeployment(ctx, d, "configs", configs, space, slices.Concat(lockCalls, cleanupCalls, otherCalls))
 	if usable {
 		_, options, _ := plugin.Redis(ctx) // cannot fail, because Conns has opened the connection
 		checkMemory(ctx, d, configs.Client(), report, space, options.MaxMemory)
