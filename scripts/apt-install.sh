@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs Debian packages as root, without prompts and without starting services.
+# Installs Debian packages as root, without prompts. Their services start neither now nor, with systemd, at the next boot.
 # usage: scripts/apt-install.sh PACKAGE...
 set -eu
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C NEEDRESTART_SUSPEND=1
@@ -59,6 +59,29 @@ if ! update; then
 	echo "apt-get update failed (above); trying with the existing lists" >&2
 fi
 
-apt-get -q -y --no-install-recommends \
-	-o DPkg::Lock::Timeout=300 -o Acquire::Retries=3 -o Dpkg::Options::=--force-confold \
-	install "$@" 9>&-
+apt_install() {
+	apt-get -q -y --no-install-recommends \
+		-o DPkg::Lock::Timeout=300 -o Acquire::Retries=3 -o Dpkg::Options::=--force-confold \
+		install "$@" 9>&-
+}
+
+# Prints nothing on a machine without systemd.
+enabled_units() {
+	systemctl list-unit-files --state=enabled --no-legend 2>/dev/null | cut -d ' ' -f 1
+}
+
+# Disables each unit that belongs to a new package, unless a unit of that name was enabled before.
+disable_new_units() {
+	new_units=$(for package in $new_packages; do dpkg-query -L "$package" 2>/dev/null || true; done | sed -n 's|.*/systemd/system/||p')
+	for unit in $(enabled_units | grep -Fx "$new_units" | grep -Fxv "$enabled_before"); do
+		echo "disabling $unit, so that it does not start at the next boot"
+		systemctl disable "$unit" || echo "$unit is still enabled; run as root: systemctl disable $unit" >&2
+	done
+}
+
+# The simulation prints "Inst NAME (VERSION ...)" for a new package or dependency, and "Inst NAME [OLD VERSION] ..." for an upgrade.
+new_packages=$(apt_install --simulate "$@" | sed -n 's/^Inst \([^ ]*\) (.*/\1/p')
+enabled_before=$(enabled_units)
+# An installation that fails halfway may have enabled units too.
+trap 'restore; rm -f "$errors"; disable_new_units' EXIT
+apt_install "$@"
