@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
@@ -21,7 +19,9 @@ import (
 // Promise: A lease is kept for as long as a new connection reaches Redis
 func TestLease_outlives_the_connections_of_its_pool(t *testing.T) {
 	t.Parallel()
-	const poolSize, ttl = 64, 8 * time.Second // retries scale with the TTL, and cannot use up such a pool
+	// The test counts renewals instead of racing against a TTL. A lease with the default TTL has time for five renewals
+	// that time out, which cannot use up such a pool.
+	const poolSize, maxRenewals = 64, 5
 	faults := map[string]func(*faultproxy.Proxy){
 		"closed": (*faultproxy.Proxy).Reset,
 		"silent": func(p *faultproxy.Proxy) { p.BlackHolePresent(faultproxy.Both) },
@@ -41,7 +41,7 @@ func TestLease_outlives_the_connections_of_its_pool(t *testing.T) {
 					fillPool(t, client)
 					clients, balancers = append(clients, client), append(balancers, balancer)
 				}
-				m := openOn(t, Options{TTL: ttl, RenewEvery: ttl / 4, Quarantine: noQuarantine}, clients...)
+				m := openOn(t, longLeases, clients...)
 				insideHold, err := m.holds().Check(t.Context(), aClaim, keep(t, m, aClaim))
 				must(t, err)
 				leases := []*Lease{acquire(t, m, "lock"), acquire(t, m, "limit", WithPlaces(2)), insideHold}
@@ -50,10 +50,15 @@ func TestLease_outlives_the_connections_of_its_pool(t *testing.T) {
 					kill(balancer)
 					defer balancer.Reset() // so that the releases do not hang
 				}
-				outlived := time.Now().Add(ttl + ttl/4) // no renewal from before the fault reaches that far
 				for _, lease := range leases {
-					testinfra.Eventually(t, "the lease is renewed or lost", func() bool { return lease.Err() != nil || lease.Deadline().After(outlived) })
-					must(t, lease.Err())
+					before := lease.Deadline()
+					err := lease.Renew(t.Context())
+					for renewals := 1; err != nil && renewals < maxRenewals; renewals++ {
+						err = lease.Renew(t.Context())
+					}
+					if err != nil || !lease.Deadline().After(before) {
+						t.Fatalf("%s: got %v and %v more time; want a renewal", lease.Resource(), err, lease.Deadline().Sub(before))
+					}
 				}
 			})
 		}
