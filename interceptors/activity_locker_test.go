@@ -312,6 +312,27 @@ func TestLockThatIsLostBeforeTheCodeStartsIsTakenAgain(t *testing.T) {
 	})
 }
 
+func TestActivityKeepsItsLockButNoPermitWhileItsSecondLimitIsFull(t *testing.T) {
+	t.Parallel()
+	locks := locksOn(t, miniredis.RunT(t))
+	onlyPermit, err := locks.Acquire(t.Context(), "tenant", locking.WithPlaces(1))
+	testinfra.Must(t, err)
+	granted := make(map[string]*locking.Lease)
+	l := critical(t, grantHook{locks, func(lease *locking.Lease) { granted[lease.Resource()] = lease }}, Options{}).waiter.locks
+	l.locks = []string{"order"}
+	l.limits = []limit{{Name: "model", Permits: 1}, {Name: "tenant", Permits: 1}}
+	l.onWait = func(*waitlist.Ticket, waitlist.Turn) error {
+		if permit := granted["model"]; permit == nil || permit.Err() == nil {
+			t.Error("the activity waits for the second limit; want it to have taken and released a permit of the first")
+		}
+		return onlyPermit.Release(t.Context())
+	}
+	testinfra.Must(t, l.acquire(t.Context(), time.Now().Add(time.Minute)))
+	if err := granted["order"].Err(); err != nil {
+		t.Errorf("the lock has ended with %v; want it held throughout", err)
+	}
+}
+
 // withTwoPermits returns a locker that holds a permit of each of two limits.
 func withTwoPermits(t *testing.T) *locker {
 	t.Helper()

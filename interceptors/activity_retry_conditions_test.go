@@ -175,6 +175,26 @@ func TestRetry_on_a_healthy_Cluster_does_not_wait_for_a_throttled_lookup(t *test
 	})
 }
 
+// Further heartbeats would hide from the heartbeat timeout that the activity's code hangs.
+func TestBriefWait_sends_heartbeats_only_until_its_end(t *testing.T) {
+	t.Parallel()
+	for takes, wantsHeartbeats := range map[time.Duration]bool{slowPreparation / 2: false, time.Second: true} {
+		synctest.Test(t, func(t *testing.T) {
+			a, sdk := secondAttempt(t, new(retryServer)), new(heartbeatCounter)
+			a.info.HeartbeatTimeout = time.Second
+			a.waiter.heartbeats = newHeartbeater(sdk, a.clock, a.info)
+			_, end := startBriefWait(t.Context(), a.waiter, lastFailureTimeout)
+			<-time.After(takes)
+			end()
+			during := sdk.sent.Swap(0)
+			<-time.After(time.Minute)
+			if after := sdk.sent.Load(); (during > 0) != wantsHeartbeats || after > 0 {
+				t.Errorf("got %d heartbeats during a wait of %v, and %d after it; want them only during a slow wait", during, takes, after)
+			}
+		})
+	}
+}
+
 func TestRetry_takes_any_failure_of_Redis_for_an_outage_until_its_code_starts(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -7,7 +7,9 @@ import (
 	"testing"
 
 	"github.com/alicebob/miniredis/v2"
+	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -87,5 +89,24 @@ func TestNewPlugin_rejects_invalid_LockURLs(t *testing.T) {
 				t.Errorf("got %v; want ErrInvalidOptions", err)
 			}
 		})
+	}
+}
+
+// A retried release whose first reply was lost would look like a lost lease.
+func TestLockURLs_have_clients_that_retry_no_command(t *testing.T) {
+	t.Parallel()
+	o := optionsFor(mini.Start(t).Addr())
+	o.Redis.MaxRetries = 2
+	for range 3 {
+		o.LockURLs = append(o.LockURLs, "redis://"+mini.Start(t).Addr())
+	}
+	configs, masters, err := newPlugin(t, o).Conns(t.Context())
+	testinfra.Must(t, err)
+	var retries []int
+	for _, conn := range append(masters, configs) {
+		retries = append(retries, conn.Client().(*redis.Client).Options().MaxRetries)
+	}
+	if want := []int{0, 0, 0, 2}; !slices.Equal(retries, want) {
+		t.Errorf("the clients of the lock masters and of the configs retry %v times; want %v", retries, want)
 	}
 }

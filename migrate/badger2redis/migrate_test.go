@@ -54,17 +54,24 @@ func TestMigrate_keeps_the_TTL_of_entries(t *testing.T) {
 	writeWithTTL(t, db, "metadata:an hour", time.Hour)
 	must(t, db.Close())
 
-	redis, server := startEmbedded(t)
-	redis.migrate("--ttl", "48h", dir).wantCode(exitOK)
-	for key, want := range map[string]time.Duration{
-		"config:for%20ever":   48 * time.Hour,
-		"metadata:for%20ever": 48 * time.Hour,
-		"metadata:an%20hour":  time.Hour,
-		"config:an%20hour":    time.Hour,
-	} {
-		got := server.TTL(defaultNamespace + ":" + key)
-		if got > want || got < want-time.Minute {
-			t.Errorf("%s has TTL %v; want %v", key, got, want)
+	for onConflict, existing := range map[string][]string{onConflictSkip: nil, onConflictOverwrite: {"for ever", "an hour"}} {
+		redis, server := startEmbedded(t)
+		store := redis.store()
+		for _, id := range existing {
+			must(t, store.Save(t.Context(), id, new(json.RawMessage(newerConfig))))
+			must(t, store.SaveMetadata(t.Context(), id, []byte("newer")))
+		}
+		redis.migrate("--ttl", "48h", "--on-conflict", onConflict, dir).wantCode(exitOK)
+		for key, want := range map[string]time.Duration{
+			"config:for%20ever":   48 * time.Hour,
+			"metadata:for%20ever": 48 * time.Hour,
+			"metadata:an%20hour":  time.Hour,
+			"config:an%20hour":    time.Hour,
+		} {
+			got := server.TTL(defaultNamespace + ":" + key)
+			if got > want || got < want-time.Minute {
+				t.Errorf("%s: %s has TTL %v; want %v", onConflict, key, got, want)
+			}
 		}
 	}
 }
