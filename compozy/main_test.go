@@ -3,13 +3,11 @@ package compozy_test
 import (
 	"testing"
 
-	"go.uber.org/goleak"
-
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
+func TestMain(m *testing.M) { leak.Main(m) }
 
 var must = testinfra.Must
 

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9/logging"
-	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 )
@@ -20,5 +19,5 @@ func TestMain(m *testing.M) {
 		return
 	}
 	logging.Disable() // go-redis logs each dial to a stopped master, which would bury the cause of a failure
-	goleak.VerifyTestMain(m, leak.DeadDial())
+	leak.Main(m)
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
-	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -22,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) {
 	seed.Rapid()
-	goleak.VerifyTestMain(m, leak.DeadDial())
+	leak.Main(m)
 }
 
 // testTimeout limits how long tests wait.

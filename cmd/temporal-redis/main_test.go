@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
-	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
@@ -15,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) {
 	cli.PrefixCheckTimeout = time.Minute // a busy machine must not drop the advice
-	goleak.VerifyTestMain(m, leak.DeadDial())
+	leak.Main(m)
 }
 
 func TestRun_explains_wrong_usage(t *testing.T) {

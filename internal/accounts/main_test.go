@@ -4,6 +4,7 @@ import (
 	"runtime/debug"
 	"testing"
 
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
@@ -11,5 +12,5 @@ func TestMain(m *testing.M) {
 	// The simulations allocate much and keep little. By default, collecting their garbage takes a third of the time.
 	debug.SetGCPercent(800)
 	seed.Rapid()
-	m.Run()
+	leak.Main(m)
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/worker"
-	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
@@ -26,11 +25,7 @@ func TestMain(m *testing.M) {
 		worker.SetStickyWorkflowCacheSize(size)
 	}
 	addSlotsForWaitingTests()
-	exitCode, err := runWithTemporal(m)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "e2e:", err)
-	}
-	os.Exit(exitCode)
+	os.Exit(leak.Check(func() int { return runWithTemporal(m) }))
 }
 
 // waitingTests is the number of tests that mostly wait for an outage to end, for a minute or
@@ -45,23 +40,16 @@ func addSlotsForWaitingTests() {
 	}
 }
 
-// runWithTemporal runs the tests beside a Temporal server, and then looks for goroutines that they have left.
-func runWithTemporal(m *testing.M) (exitCode int, err error) {
+// runWithTemporal runs the tests beside a Temporal server.
+func runWithTemporal(m *testing.M) (exitCode int) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	addr, stop, err := devserver.Shared(ctx)
 	if err != nil {
-		return 1, err
+		fmt.Fprintln(os.Stderr, "e2e:", err)
+		return 1
 	}
+	defer stop()
 	temporalAddr = addr
-	exitCode = m.Run()
-	stop()
-
-	if exitCode != 0 {
-		return exitCode, nil
-	}
-	if err := goleak.Find(leak.DeadDial()); err != nil {
-		return 1, err
-	}
-	return 0, nil
+	return m.Run()
 }

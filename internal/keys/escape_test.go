@@ -4,15 +4,15 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
 
 func TestMain(m *testing.M) {
 	seed.Rapid()
-	goleak.VerifyTestMain(m)
+	leak.Main(m)
 }
 
 func TestEscape_encodes_all_but_unreserved_characters(t *testing.T) {

@@ -13,6 +13,6 @@
 //	testservers           the program that runs tests beside servers that they share
 //	procs                 child processes that end with their parent
 //	loopback              free ports, and small TCP servers
-//	leak                  goroutines of libraries that are not leaks
+//	leak                  the check for goroutines and temporary files that tests leave behind
 //	seed                  the seed of random tests, from SEED
 package testinfra

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/seed"
 )
@@ -23,7 +24,13 @@ func TestMain(m *testing.M) {
 	if os.Getenv(runAsCommand) != "" {
 		main()
 	}
-	os.Exit(m.Run())
+	// Badger leaves these goroutines when it fails to open a store. A store that is left open has others too.
+	os.Exit(leak.Check(m.Run,
+		"github.com/dgraph-io/badger/v4.(*DB).monitorCache",
+		"github.com/dgraph-io/badger/v4.(*DB).updateSize",
+		"github.com/dgraph-io/badger/v4/y.(*WaterMark).process",
+		"github.com/dgraph-io/ristretto/v2/z.(*AllocatorPool).freeupAllocators",
+	))
 }
 
 // startServer starts a redis-server.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
@@ -30,7 +29,7 @@ var logged dialLogs
 
 func TestMain(m *testing.M) {
 	redis.SetLogger(&logged)
-	goleak.VerifyTestMain(m, leak.DeadDial())
+	leak.Main(m)
 }
 
 // stopped returns the address of a server that is down, and a function that starts it.

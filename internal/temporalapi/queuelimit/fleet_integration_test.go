@@ -28,6 +28,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
+	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -40,15 +41,17 @@ var (
 	alex         = limits.Change{By: "alex"}
 )
 
-func TestMain(m *testing.M) {
+func TestMain(m *testing.M) { os.Exit(leak.Check(func() int { return runWithTemporal(m) })) }
+
+func runWithTemporal(m *testing.M) (exitCode int) {
 	addr, stop, err := devserver.Shared(context.Background())
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
+		return 1
 	}
 	defer stop()
 	temporalAddr = addr
-	m.Run()
+	return m.Run()
 }
 
 // fleet is the workers of one limited task queue. Each has its own clients, as a process would.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
-	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -21,7 +20,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier/internal/reclaim"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
+func TestMain(m *testing.M) { leak.Main(m) }
 
 // testTimeout limits each wait of a test.
 const testTimeout = 30 * time.Second

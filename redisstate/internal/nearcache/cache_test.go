@@ -6,13 +6,12 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/goleak"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/testinfra/leak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m, leak.DeadDial()) }
+func TestMain(m *testing.M) { leak.Main(m) }
 
 // config has this many bytes of JSON.
 type config int
