@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -166,18 +167,13 @@ type narrowLink struct {
 	trips      []int // the size of each pipeline
 }
 
-func (*narrowLink) DialHook(next redis.DialHook) redis.DialHook          { return next }
-func (*narrowLink) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-
-func (l *narrowLink) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(_ context.Context, cmds []redis.Cmder) error {
-		l.trips = append(l.trips, len(cmds))
-		<-time.After(time.Duration(len(cmds)) * l.perEntry)
-		if len(cmds) > l.maxEntries {
-			return context.DeadlineExceeded
-		}
-		return nil
+func (l *narrowLink) answer(_ context.Context, cmds []redis.Cmder, _ redis.ProcessPipelineHook) error {
+	l.trips = append(l.trips, len(cmds))
+	<-time.After(time.Duration(len(cmds)) * l.perEntry)
+	if len(cmds) > l.maxEntries {
+		return context.DeadlineExceeded
 	}
+	return nil
 }
 
 func TestOverview_verifies_as_many_logs_in_a_round_trip_as_its_link_allows(t *testing.T) {
@@ -193,7 +189,7 @@ func TestOverview_verifies_as_many_logs_in_a_round_trip_as_its_link_allows(t *te
 	} {
 		s := newSteppedOverview(t)
 		testinfra.Must(t, s.publisher.Close(t.Context()))
-		s.Overview.hub.log.client.AddHook(&test.link)
+		s.Overview.hub.log.client.AddHook(redistest.OnPipeline(test.link.answer))
 		ids := make([]string, test.logs)
 		for i := range ids {
 			ids[i] = strconv.Itoa(i)
