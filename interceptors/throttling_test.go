@@ -185,6 +185,19 @@ func TestThrottling_spreads_optional_requeues_but_not_those_of_a_stop(t *testing
 	})
 }
 
+func TestThrottling_reports_requeues_before_it_starts_more(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Minute)
+		s.fail(errThrottled, failures)
+		s.schedule(100, On, queueTimeout)
+		time.AfterFunc(5*time.Second, s.stop)
+		s.want(15*time.Second, updates, 2*16, 2*16)
+		s.fail(nil, failures)
+		s.want(17*time.Second, failures, 100, 100)
+	})
+}
+
 func TestThrottling_spreads_the_end_of_an_outage(t *testing.T) {
 	t.Parallel()
 	simulate(t, 5*time.Second, func(_ *testing.T, s *simulation) {

@@ -10,5 +10,6 @@
 //	sdkside        the way past a program's own interceptors, to the SDK
 //	slotinfo       the arguments with which our slot suppliers call the ones that they wrap
 //	statussource   the status of a run and its tasks, from Temporal instead of Redis
+//	throttling     whether a namespace is at its rate limit
 //	wiring         what packages interceptors and worker need of each other beyond their exported interfaces
 package temporalapi

@@ -51,7 +51,7 @@ const (
 	reportTimeout = 10 * time.Second
 	// The delay between two tries doubles from minReportDelay to maxReportDelay.
 	minReportDelay = 200 * time.Millisecond
-	maxReportDelay = 2 * time.Second
+	maxReportDelay = time.Second
 )
 
 // reportRetries retries a report for longer than the SDK does. Hundreds of waits can end at the same moment, and their
