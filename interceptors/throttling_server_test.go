@@ -127,10 +127,12 @@ func (s *simulation) warnings() int {
 
 // schedule adds activities to the backlog. They wait for Redis if pause is On.
 func (s *simulation) schedule(count int, pause Mode, o workflow.ActivityOptions) {
-	header := callHeader{Attempts: new(int32(1)), Policy: Policy{Pause: pause}}
-	if pause == On {
-		header.Original = originalOf(o, false)
-	}
+	header := callHeader{Policy: Policy{Pause: pause}}
+	header.copyOptions(o, header.Policy, pause == On)
+	s.dispatch(count, header, o)
+}
+
+func (s *simulation) dispatch(count int, header callHeader, o workflow.ActivityOptions) {
 	encoded, err := encodeHeader(header)
 	testinfra.Must(s.t, err)
 	s.mu.Lock()

@@ -52,9 +52,8 @@ func TestThrottling_a_report_is_retried_only_after_a_wait(t *testing.T) {
 func TestThrottling_a_report_that_competes_with_waiters_is_retried(t *testing.T) {
 	t.Parallel()
 	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
-		s.throttle(ownNamespace, time.Minute)
 		s.schedule(1, On, workflow.ActivityOptions{})
-		s.runUntil(time.Second)
+		s.runUntil(3 * time.Second)
 		s.fail(errThrottled, results)
 		s.schedule(1, Off, workflow.ActivityOptions{})
 		s.runUntil(30 * time.Second)
@@ -129,6 +128,7 @@ func TestThrottling_for_a_moment_blocks_a_shared_queue_only_briefly(t *testing.T
 func TestThrottling_leaves_no_activity_in_a_queue_where_it_can_time_out(t *testing.T) {
 	t.Parallel()
 	const all, few = 100, 20
+	closes := workflow.ActivityOptions{ScheduleToCloseTimeout: time.Hour}
 	polled := func(pause Mode, o workflow.ActivityOptions) func(*simulation) {
 		return func(s *simulation) { s.schedule(1, pause, o) }
 	}
@@ -150,10 +150,11 @@ func TestThrottling_leaves_no_activity_in_a_queue_where_it_can_time_out(t *testi
 		want  int
 	}{
 		"schedule-to-start":           {first: polled(On, workflow.ActivityOptions{ScheduleToStartTimeout: time.Minute}), want: all},
-		"schedule-to-close":           {first: polled(On, workflow.ActivityOptions{ScheduleToCloseTimeout: 2 * time.Hour}), want: all},
-		"an activity without Redis":   {first: polled(Off, workflow.ActivityOptions{ScheduleToCloseTimeout: time.Minute}), want: all},
+		"schedule-to-close":           {first: polled(On, closes), want: all},
+		"an activity without Redis":   {first: polled(Off, queueTimeout), want: all},
 		"no timeout":                  {first: polled(Off, workflow.ActivityOptions{}), want: few},
-		"a workflow's run timeout":    {first: polled(Off, workflow.ActivityOptions{ScheduleToCloseTimeout: 24 * time.Hour}), want: few},
+		"a workflow's run timeout":    {first: func(s *simulation) { s.dispatch(1, callHeader{Attempts: new(int32(1))}, closes) }, want: few},
+		"a workflow without plugin":   {first: func(s *simulation) { s.dispatch(1, callHeader{}, closes) }, want: all},
 		"not polled yet":              {first: scheduled("queue", "act"), want: all},
 		"another task queue":          {first: scheduled("other", "act"), want: few},
 		"a hold awaits cancellations": {first: scheduled("queue", hold.AwaitActivity), want: few},
@@ -195,6 +196,30 @@ func TestThrottling_reports_requeues_before_it_starts_more(t *testing.T) {
 		s.want(15*time.Second, updates, 2*16, 2*16)
 		s.fail(nil, failures)
 		s.want(17*time.Second, failures, 100, 100)
+	})
+}
+
+func TestThrottling_a_stopping_worker_reports_a_requeue_only_after_its_update(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Minute)
+		s.fail(errThrottled, updates)
+		s.schedule(1, On, workflow.ActivityOptions{})
+		time.AfterFunc(time.Second, s.stop)
+		s.want(50*time.Second, failures, 0, 0)
+		s.fail(nil, updates)
+		s.want(53*time.Second, updates, 2, 2)
+		s.want(53*time.Second, failures, 1, 1)
+	})
+}
+
+func TestThrottling_postpones_early_requeues_only_while_it_lasts(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, 20*time.Second)
+		s.schedule(20, On, workflow.ActivityOptions{})
+		s.want(100*time.Second, failures, 16, 17)
+		s.want(115*time.Second, failures, 20, 20)
 	})
 }
 

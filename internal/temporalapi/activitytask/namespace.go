@@ -22,7 +22,8 @@ type namespace struct {
 
 	throttled    throttling.Period
 	overloadedAt atomic.Pointer[time.Time] // see isOverloaded; may be nil
-	affectedAt   atomic.Pointer[time.Time] // when noteWaiter was first called in the last period, or nil
+	waitedAt     atomic.Pointer[time.Time] // when noteWaiter was last called, or nil
+	warnedOf     atomic.Int64              // the start of the last period with waiters, in Unix nanoseconds
 	warnings     rate.Sometimes
 
 	// These apply only while the namespace is throttled.
@@ -36,7 +37,7 @@ const (
 	minWarningInterval = 10 * time.Minute
 	// optionalRequeuesPerSecond spreads the requeues of waits that reach their time limit together. Their requests rank
 	// above polls, so no task would be polled until the last requeue is over, and the first would time out in the queue.
-	// The rate is higher than the one at which a throttled worker gains waiters (waiterInterval).
+	// An attempt that is declined starts a new wait, so of those that arrived together, about 16 leave each minute.
 	optionalRequeuesPerSecond = 1
 	// After an outage, waiters resume at the higher of these rates, and at the lower one while the namespace is overloaded.
 	// Each sends a heartbeat and soon a result. All of these at the same moment would crowd out the requests for more
@@ -64,8 +65,8 @@ func (n *namespace) isThrottled() bool {
 	return lasts
 }
 
-// isOverloaded reports whether the rate limit has just rejected an update, a heartbeat or a result. The server rejects these
-// last, and attempts time out without them.
+// isOverloaded reports whether the rate limit has just rejected an update, a heartbeat or a result. These have the two highest
+// ranks, and attempts time out without them.
 func (n *namespace) isOverloaded() bool {
 	if n == nil {
 		return false
@@ -96,40 +97,44 @@ func (n *namespace) allowResume() bool {
 	return n.fastResumes.Allow()
 }
 
-// noteRejection records that a rate limit has rejected a request. Only the requests of workers count, because others,
+// noteThrottled records that a rate limit has rejected a request. Only the requests of workers count, because others,
 // such as lists of workflows, have limits of their own.
-func (n *namespace) noteRejection(request any) {
+func (n *namespace) noteThrottled(request any) {
 	switch request.(type) {
 	case *workflowservice.UpdateActivityOptionsRequest, *workflowservice.UpdateActivityExecutionOptionsRequest,
 		*workflowservice.RecordActivityTaskHeartbeatRequest, *workflowservice.RespondActivityTaskCompletedRequest:
 		n.overloadedAt.Store(new(time.Now()))
-		n.throttled.NoteRejection()
+		n.throttled.NoteThrottled()
 	case *workflowservice.PollActivityTaskQueueRequest, *workflowservice.PollWorkflowTaskQueueRequest,
 		*workflowservice.RespondActivityTaskFailedRequest, *workflowservice.RespondActivityTaskCanceledRequest:
-		n.throttled.NoteRejection()
+		n.throttled.NoteThrottled()
 	}
 }
 
-// noteWaiter records that an attempt waits or has waited. If the namespace is throttled, it logs one warning for that period.
+// noteWaiter records that an attempt waits or has just waited. If the namespace is throttled, it logs one warning for
+// that period.
 func (n *namespace) noteWaiter() {
-	if !n.isThrottled() || n.hasThrottledWaiters() {
+	if n == nil {
 		return
 	}
-	n.affectedAt.Store(new(time.Now()))
+	n.waitedAt.Store(new(time.Now()))
+	if start, lasts := n.throttled.Current(); !lasts || n.warnedOf.Swap(start.UnixNano()) == start.UnixNano() {
+		return
+	}
 	n.warnings.Do(func() {
-		n.logger.Warn("Temporal's rate limit is rejecting requests while activities wait in this worker, so they and their task queue are delayed; " +
+		n.logger.Warn("Temporal's rate limit is rejecting requests while activities wait in this worker, so they and their task queue may be delayed; " +
 			"use a queue limit or a separate task queue, or raise the namespace's limit (docs/scaling.md#temporals-rate-limit)")
 	})
 }
 
-// hasThrottledWaiters reports whether the namespace is throttled, and attempts have waited since that started.
+// hasThrottledWaiters reports whether the namespace is throttled, and attempts have waited when or since that started.
 func (n *namespace) hasThrottledWaiters() bool {
 	if n == nil {
 		return false
 	}
 	start, lasts := n.throttled.Current()
-	affectedAt := n.affectedAt.Load()
-	return lasts && affectedAt != nil && !affectedAt.Before(start)
+	waitedAt := n.waitedAt.Load()
+	return lasts && waitedAt != nil && start.Sub(*waitedAt) < 2*waitingTick
 }
 
 // queue returns the task queue with this name, and creates it at the first call.

@@ -25,7 +25,7 @@ func throttle(c *Clock, request any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.task.namespace = newConnection().namespace("")
-	c.task.namespace.noteRejection(request)
+	c.task.namespace.noteThrottled(request)
 }
 
 // throttledServer accepts reads of the options, and throttles changes and pauses.
@@ -122,6 +122,49 @@ func TestAsk_skips_its_read_only_while_updates_are_rejected(t *testing.T) {
 	}
 }
 
+func TestAsk_reads_the_options_of_a_retry_at_least_once(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, _, _ := begin(t, options{startToClose: time.Hour})
+		c.task.attempt = 2
+		throttle(c, new(workflowservice.UpdateActivityOptionsRequest))
+		if c.ask(); c.readAt.IsZero() {
+			t.Error("the clock has not read the options that an earlier attempt may have changed")
+		}
+	})
+}
+
+func TestRequeue_leaves_a_throttled_report_more_time(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx, server := begin(t, options{startToClose: time.Second, scheduleToClose: 18 * time.Second})
+		c.server.service = throttledServer{server}
+		throttle(c, new(workflowservice.PollActivityTaskQueueRequest))
+		if got := c.forNextAttempt(time.Now(), ForTurn, 0).startToClose; got < 18*time.Second {
+			t.Errorf("the attempt times out after %v", got)
+		}
+		if err := c.ensureRetry(ctx, 0); err == nil {
+			t.Error("the activity needs no pause, although its report may come after schedule-to-close")
+		}
+	})
+}
+
+func TestSlots_of_a_throttled_worker_take_few_eager_waiters(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		slots, _ := newSlots(t, 1, 100)
+		n := newConnection().namespace("")
+		n.noteThrottled(new(workflowservice.PollActivityTaskQueueRequest))
+		slots.taskQueue.Store(n.queue("queue"))
+		for takesTask(slots) {
+			(&Slot{slots: slots}).Yield()
+		}
+		if slots.waiting != minWaiterLimit {
+			t.Errorf("the worker has taken %d waiters; want %d", slots.waiting, minWaiterLimit)
+		}
+	})
+}
+
 func TestResult_ends_a_throttled_request_for_more_time(t *testing.T) {
 	t.Parallel()
 	c, _, _ := begin(t, options{startToClose: time.Hour})
@@ -196,10 +239,10 @@ func TestNamespace_is_throttled_only_by_requests_of_workers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		n := newConnection().namespace("")
-		if n.noteRejection(new(workflowservice.ListWorkflowExecutionsRequest)); n.isThrottled() || n.requeueTurns() != requeueing {
+		if n.noteThrottled(new(workflowservice.ListWorkflowExecutionsRequest)); n.isThrottled() || n.requeueTurns() != requeueing {
 			t.Error("a rejected list has throttled the namespace")
 		}
-		if n.noteRejection(new(workflowservice.PollActivityTaskQueueRequest)); !n.isThrottled() || n.requeueTurns() == requeueing {
+		if n.noteThrottled(new(workflowservice.PollActivityTaskQueueRequest)); !n.isThrottled() || n.requeueTurns() == requeueing {
 			t.Error("after a rejected poll, the namespace's requeues still delay those of others")
 		}
 	})

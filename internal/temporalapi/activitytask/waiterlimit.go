@@ -8,7 +8,7 @@ const (
 	// waiterInterval is how often the limit grows by one.
 	waiterInterval = 2 * time.Second
 	// waiterSlack is how far the limit can be from the number of waiters. Open polls can bring more waiters than the
-	// limit allows, and the next poll then follows after at most 5 intervals.
+	// limit allows, but the limit then has to grow by at most 5 before the next poll, which takes 10 s.
 	waiterSlack = 4
 )
 
@@ -31,5 +31,6 @@ func (l *waiterLimit) isReached(waiting int) bool {
 }
 
 // lower keeps the worker from replacing an attempt that has waited for long and is requeued. Otherwise the waiters of a long
-// outage would grow until they use the whole rate limit. If each leaves after a minute, a worker ends up with about 30.
+// outage would grow until they use the whole rate limit. A worker gains 30 waiters a minute, so if each leaves
+// after a minute, it ends up with about 30.
 func (l *waiterLimit) lower() { l.limit-- }

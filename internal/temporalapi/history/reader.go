@@ -17,6 +17,12 @@ import (
 // Reader reads how the runs of one worker have ended. The server's rate limit delays a read, but does not fail it. A Reader
 // is safe for concurrent use.
 type Reader struct {
+	// The server throttles descriptions long before it throttles histories, so each kind waits separately.
+	histories, descriptions backlog
+}
+
+// backlog has the requests of one kind that the rate limit has delayed.
+type backlog struct {
 	delayed  atomic.Int64  // how many reads are waiting for the rate limit
 	retrying chan struct{} // has an element for each delayed read that is making requests
 }
@@ -31,14 +37,19 @@ const (
 	// minPauseBeforeRead gives the worker time to report the run's last workflow task, so that one plain read is enough.
 	minPauseBeforeRead = 250 * time.Millisecond
 
-	// maxDelayed bounds the memory of delayed reads. Each keeps a goroutine and the info of its run, about 10 KB.
+	// maxDelayed bounds the memory of delayed reads. Each keeps a goroutine and the info of its run.
 	maxDelayed = 10_000
 	// maxRetrying is how many delayed reads are retried concurrently, each about once a second. The others wait in order.
 	maxRetrying = 8
 )
 
 // NewReader returns a Reader.
-func NewReader() *Reader { return &Reader{retrying: make(chan struct{}, maxRetrying)} }
+func NewReader() *Reader {
+	return &Reader{
+		histories:    backlog{retrying: make(chan struct{}, maxRetrying)},
+		descriptions: backlog{retrying: make(chan struct{}, maxRetrying)},
+	}
+}
 
 // CloseEvent returns the event that closed the history of a run. If the run is open, it waits for its end. It repeats
 // requests that fail, for 20 s or until ctx is done.
@@ -56,7 +67,7 @@ func (r *Reader) CloseEvent(ctx context.Context, server workflowservice.Workflow
 		// A busy server rejects long polls first, for as long as any task queue has a backlog. A plain read ranks higher.
 		if throttling.IsBusy(err) && backoff.Sleep(ctx, minPauseBeforeRead) {
 			asked := time.Now()
-			err = r.untilAccepted(ctx, func() error { return request(readTimeout, false) })
+			err = r.histories.untilAccepted(ctx, func() error { return request(readTimeout, false) })
 			giveUp = giveUp.Add(time.Since(asked))
 		}
 		if closing != nil {
@@ -71,7 +82,7 @@ func (r *Reader) CloseEvent(ctx context.Context, server workflowservice.Workflow
 // HasClosed reports whether a run is known to have closed. It repeats its request only if that is throttled.
 func (r *Reader) HasClosed(ctx context.Context, server workflowservice.WorkflowServiceClient, run Run) bool {
 	var closedAt time.Time
-	_ = r.untilAccepted(ctx, func() (err error) { // after an error, closedAt is zero
+	_ = r.descriptions.untilAccepted(ctx, func() (err error) { // after an error, closedAt is zero
 		ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 		defer cancel()
 		closedAt, err = CloseTime(ctx, server, run)
@@ -81,18 +92,18 @@ func (r *Reader) HasClosed(ctx context.Context, server workflowservice.WorkflowS
 }
 
 // untilAccepted makes a request, and repeats it for as long as it is throttled and ctx is not done.
-func (r *Reader) untilAccepted(ctx context.Context, request func() error) error {
+func (b *backlog) untilAccepted(ctx context.Context, request func() error) error {
 	err := request()
 	if !throttling.IsThrottled(err) {
 		return err
 	}
-	defer r.delayed.Add(-1)
-	if r.delayed.Add(1) > maxDelayed {
+	defer b.delayed.Add(-1)
+	if b.delayed.Add(1) > maxDelayed {
 		return fmt.Errorf("%d final events are already waiting for Temporal's rate limit; raise that limit: %w", maxDelayed, err)
 	}
 	select {
-	case r.retrying <- struct{}{}:
-		defer func() { <-r.retrying }()
+	case b.retrying <- struct{}{}:
+		defer func() { <-b.retrying }()
 	case <-ctx.Done():
 		return err
 	}

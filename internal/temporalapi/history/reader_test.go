@@ -71,12 +71,23 @@ func TestCloseEvent_is_delayed_by_throttling_but_not_dropped(t *testing.T) {
 	}
 }
 
-func TestHasClosed_waits_for_the_rate_limit(t *testing.T) {
+func TestHasClosed_waits_for_the_rate_limit_without_delaying_close_events(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		if !NewReader().HasClosed(t.Context(), &busyServer{acceptsAt: time.Now().Add(time.Minute)}, Run{}) {
-			t.Error("the run counts as open")
+		reader, start := NewReader(), time.Now()
+		var all sync.WaitGroup
+		for range maxRetrying {
+			all.Go(func() {
+				if !reader.HasClosed(t.Context(), &busyServer{acceptsAt: start.Add(time.Minute)}, Run{}) {
+					t.Error("the run counts as open")
+				}
+			})
 		}
+		_, err := reader.CloseEvent(t.Context(), &busyServer{acceptsAt: start.Add(time.Second)}, Run{})
+		if took := time.Since(start); err != nil || took > 3*time.Second {
+			t.Errorf("got %v after %v; want the close event after about a second", err, took)
+		}
+		all.Wait()
 	})
 }
 
@@ -85,7 +96,7 @@ func TestReader_bounds_delayed_reads_and_their_requests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const room, reads = 100, 103
 		reader, server := NewReader(), &busyServer{acceptsAt: time.Now().Add(time.Minute)}
-		reader.delayed.Store(maxDelayed - room)
+		reader.histories.delayed.Store(maxDelayed - room)
 		var found atomic.Int64
 		var all sync.WaitGroup
 		for range reads {
@@ -96,9 +107,9 @@ func TestReader_bounds_delayed_reads_and_their_requests(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if found.Load() != room || server.requests.Load() > 1000 || reader.delayed.Load() != maxDelayed-room {
+		if found.Load() != room || server.requests.Load() > 1000 || reader.histories.delayed.Load() != maxDelayed-room {
 			t.Errorf("found %d ends with %d requests, and %d count as delayed; want %d with at most 1,000, and the count from before",
-				found.Load(), server.requests.Load(), reader.delayed.Load(), room)
+				found.Load(), server.requests.Load(), reader.histories.delayed.Load(), room)
 		}
 	})
 }

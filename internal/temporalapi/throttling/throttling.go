@@ -41,9 +41,9 @@ func causeOf(err error) enumspb.ResourceExhaustedCause {
 }
 
 const (
-	// briefFor is the longest burst of rejections that is forgotten quickly, and how long such a burst is remembered.
+	// briefFor is how long one rejection is remembered. All rejections in the first briefFor of a period count as one.
 	briefFor = 10 * time.Second
-	// lastingFor is how long other rejections are remembered. A waiting activity makes most of its requests once a
+	// lastingFor is the most to which later rejections add up. A waiting activity makes most of its requests once a
 	// minute, so a shorter time without rejections does not show that the limit has room.
 	lastingFor = 90 * time.Second
 	// relapseWithin is how soon after the end of a period a rejection continues that period. Such a rejection shows that
@@ -52,7 +52,7 @@ const (
 )
 
 // Period is the time in which a namespace counts as throttled. For example, rejections from second 0 to second 3 give a
-// period that ends at second 13. A further rejection at second 15 extends it to second 105.
+// period that ends at second 13. Four more rejections at second 15 extend it to second 55.
 //
 // The zero value is ready for use, and safe for concurrent use.
 type Period struct {
@@ -60,19 +60,19 @@ type Period struct {
 	start, end time.Time
 }
 
-// NoteRejection starts or extends the period.
-func (p *Period) NoteRejection() {
+// NoteThrottled starts or extends the period.
+func (p *Period) NoteThrottled() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	if now.After(p.end.Add(relapseWithin)) {
 		p.start = now
 	}
-	if now.Sub(p.start) < briefFor {
-		p.end = now.Add(briefFor)
-	} else {
-		p.end = now.Add(lastingFor)
+	left := briefFor
+	if now.Sub(p.start) >= briefFor {
+		left += max(p.end.Sub(now), 0)
 	}
+	p.end = now.Add(min(left, lastingFor))
 }
 
 // Current returns when the last period has started, and whether it still lasts.

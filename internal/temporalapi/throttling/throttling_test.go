@@ -39,18 +39,19 @@ func TestPeriod_is_long_only_if_rejections_continue(t *testing.T) {
 		rejectionSeconds []int
 		wantEndSeconds   int
 	}{
-		"none":       {},
-		"a burst":    {rejectionSeconds: []int{0, 3}, wantEndSeconds: 13},
-		"continuous": {rejectionSeconds: []int{0, 5, 10}, wantEndSeconds: 100},
-		"a relapse":  {rejectionSeconds: []int{0, 3, 15}, wantEndSeconds: 105},
-		"sporadic":   {rejectionSeconds: []int{0, 60, 120}, wantEndSeconds: 130},
+		"none":        {},
+		"a burst":     {rejectionSeconds: []int{0, 3}, wantEndSeconds: 13},
+		"continuous":  {rejectionSeconds: []int{0, 5, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20}, wantEndSeconds: 110},
+		"a relapse":   {rejectionSeconds: []int{0, 3, 15, 15, 15, 15}, wantEndSeconds: 55},
+		"two apart":   {rejectionSeconds: []int{0, 25}, wantEndSeconds: 35},
+		"rare bursts": {rejectionSeconds: []int{0, 60, 60, 120, 120}, wantEndSeconds: 130},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var period Period
 			start := time.Now()
 			for _, second := range test.rejectionSeconds {
 				<-time.After(time.Duration(second)*time.Second - time.Since(start))
-				period.NoteRejection()
+				period.NoteThrottled()
 			}
 			for _, lasts := period.Current(); lasts; _, lasts = period.Current() {
 				<-time.After(time.Second)
