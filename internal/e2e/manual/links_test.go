@@ -39,6 +39,7 @@ var releasedLinks = map[string][]string{
 	"docs/reference/holds.md":                   {"three minutes"},
 	"docs/outages.md":                           {"exceptions"},
 	"docs/reference/memory.md":                  {"Move payloads to S3"},
+	"docs/scaling.md#temporals-rate-limit":      {"queue limit", "WorkerStopTimeout"},
 	"docs/security.md":                          {"REDIS_ENCRYPTION_KEYS", "Key rotation"},
 	"docs/security.md#acl-rules":                {"acl.md"},
 
