@@ -142,7 +142,9 @@ func TestRead_gets_no_time_to_wait_for_a_connection_while_a_master_fails(t *test
 	testinfra.Must(t, err)
 	failed.SetError("LOADING Redis is loading the dataset in memory")
 	conn.Health().Start()
-	testinfra.Eventually(t, "a read gets only the ReadTimeout", func() bool { return firstReadTimeout(conn) == 10*time.Second })
+	testinfra.Eventually(t, "a read gets only the ReadTimeout", func() bool {
+		return conn.Health().Status().State == redisstate.HealthDegraded && firstReadTimeout(conn) == 10*time.Second
+	})
 }
 
 func TestRead_of_a_client_without_a_ReadTimeout_does_not_start_again(t *testing.T) {
