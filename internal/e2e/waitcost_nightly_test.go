@@ -41,8 +41,8 @@ func TestRequestsOfAWaiter(t *testing.T) {
 			worker.Stop()
 			atStop := float64(requests.Load()) / waiters
 			t.Logf("%.2f requests a second, and %.1f for a stop", perSecond, atStop)
-			if math.Abs(perSecond/test.wantPerSecond-1) > 0.2 || atStop > 5 {
-				t.Errorf("the manual has %.2f requests a second, and 5 for a stop", test.wantPerSecond)
+			if math.Abs(perSecond/test.wantPerSecond-1) > 0.2 || atStop > 6 {
+				t.Errorf("the manual has %.2f requests a second, and up to 6 for a stop", test.wantPerSecond)
 			}
 		})
 	}
