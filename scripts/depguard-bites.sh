@@ -42,7 +42,7 @@ for low in keys connection/rediserr telemetry testinfra/procs; do
 		bites internal-is-lowest internal/$low $module/$above
 	done
 done
-for low in keys connection/rediserr telemetry accounts/apirequest; do bites internal-without-temporal internal/$low go.temporal.io/sdk/client; done
+for low in keys connection/rediserr telemetry limits accounts/apirequest; do bites internal-without-temporal internal/$low go.temporal.io/sdk/client; done
 for above in worker interceptors activities; do bites temporalapi-below-interceptors internal/temporalapi $module/$above; done
 for library in redisstate locking notifier interceptors activities worker; do
 	for test in testsuite internal/testinfra/redistest internal/testinfra/pgtest internal/testinfra/devserver; do
