@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
-// incident is a fault of workers or of their connections to Temporal. It starts during the first fault of Redis.
+// incident is a fault of workers, of Temporal, or of the connections between them. It starts during the first fault of Redis.
 type incident struct {
 	kind          string
 	after, length time.Duration
@@ -22,8 +22,10 @@ func (r *round) hasIncident(kinds ...string) bool {
 	return slices.ContainsFunc(r.incidents, func(i incident) bool { return slices.Contains(kinds, i.kind) })
 }
 
-func (r *round) hasVictim() bool     { return r.hasIncident("worker-kill", "worker-freeze") }
-func (r *round) losesTemporal() bool { return r.hasIncident("temporal-down", "temporal-hang") }
+func (r *round) hasVictim() bool           { return r.hasIncident("worker-kill", "worker-freeze") }
+func (r *round) disconnectsTemporal() bool { return r.hasIncident("temporal-down", "temporal-hang") }
+func (r *round) restartsTemporal() bool    { return r.hasIncident("temporal-kill", "temporal-stop") }
+func (r *round) losesTemporal() bool       { return r.disconnectsTemporal() || r.restartsTemporal() }
 
 // injectIncident waits for the incident's time, causes it, and returns when it is over. A killed worker is not restarted.
 func (r *round) injectIncident(i incident) {
@@ -44,6 +46,10 @@ func (r *round) injectIncident(i incident) {
 		sleep(i.length)
 		r.temporalProxy.Heal()
 		r.temporalProxy.Reset() // the open connections have lost bytes
+	case "temporal-kill":
+		r.temporal.restart(r.temporal.kill, i.length)
+	case "temporal-stop":
+		r.temporal.restart(r.temporal.stop, i.length)
 	default:
 		panic("unknown incident " + i.kind)
 	}

@@ -71,7 +71,7 @@ func (m model) after(s *step) model {
 		for i := range fanOutChildren {
 			m.sum = hash(m.sum, hash(s.childArgument(i)))
 		}
-	case "parallel", "many-activities":
+	case "parallel", "many-activities", "backlog":
 		before := m
 		for _, branch := range s.steps {
 			m.sum = hash(m.sum, before.after(branch).sum)

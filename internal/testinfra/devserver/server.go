@@ -92,6 +92,23 @@ func Start(ctx context.Context, settings map[string]string, options ...func(*tes
 	return s, nil
 }
 
+// Command returns the command of a server like that of Start, for a test that has to kill or restart the process.
+func Command(ctx context.Context, port int, settings map[string]string) (procs.Command, error) {
+	root, err := Root()
+	if err != nil {
+		return procs.Command{}, err
+	}
+	program, err := Locate(ctx, root)
+	if err != nil {
+		return procs.Command{}, err
+	}
+	args := []string{
+		"server", "start-dev", "--headless", "--ip", "127.0.0.1", "--port", strconv.Itoa(port), "--log-level", "error",
+		"--dynamic-config-value", "frontend.enableServerVersionCheck=false",
+	}
+	return procs.Command{Path: program, Args: append(args, settingsFlags(settings)...), Env: environ()}, nil
+}
+
 // RaisePriority gives the processes that this goroutine starts a higher priority, if the user may do that. Call it
 // before Start: a server loses the tasks that it is handing out if it falls a second behind.
 func RaisePriority() (restore func()) {

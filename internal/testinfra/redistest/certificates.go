@@ -28,12 +28,12 @@ type Certificates struct {
 // Renew overwrites the files with a new self-signed certificate and its key. Clients of this package keep the old
 // certificate.
 func (c *Certificates) Renew() error {
-	_, err := newCertificates(filepath.Dir(c.CAFile))
+	_, err := NewCertificates(filepath.Dir(c.CAFile))
 	return err
 }
 
-// newCertificates creates a certificate in dir that is valid for a day.
-func newCertificates(dir string) (*Certificates, error) {
+// NewCertificates creates a certificate in dir that is valid for a day.
+func NewCertificates(dir string) (*Certificates, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err

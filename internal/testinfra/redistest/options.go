@@ -66,6 +66,10 @@ func WithTLS() Option { return func(s *settings) { s.tls = tlsServer } }
 // WithMutualTLS is WithTLS, but clients need a certificate.
 func WithMutualTLS() Option { return func(s *settings) { s.tls = tlsMutual } }
 
+// WithCertificates makes WithTLS and WithMutualTLS use these certificates, so that independent servers can share them.
+// Defaults to new ones.
+func WithCertificates(c *Certificates) Option { return func(s *settings) { s.certificates = c } }
+
 // WithConfig adds a line to the configuration: WithConfig("maxmemory", "1mb"). It overrides the
 // lines of this package.
 func WithConfig(name string, values ...string) Option {
@@ -83,8 +87,8 @@ func configure(dir string, opts []Option) (s settings, err error) {
 	for _, opt := range opts {
 		opt(&s)
 	}
-	if s.tls != tlsOff {
-		s.certificates, err = newCertificates(dir)
+	if s.tls != tlsOff && s.certificates == nil {
+		s.certificates, err = NewCertificates(dir)
 		if err != nil {
 			return s, fmt.Errorf("redistest: create certificates: %w", err)
 		}
