@@ -48,10 +48,9 @@ type load struct {
 	ended    atomic.Int64 // workflows
 	charging sync.Map     // ids of the workflows whose critical activity runs now
 
-	mu           sync.Mutex
-	saved        []redisstate.Ref // all that Redis acknowledged
-	savedAt      time.Time
-	longestPause time.Duration // between two saves
+	mu      sync.Mutex
+	saved   []redisstate.Ref // all that Redis acknowledged
+	savedAt []time.Time      // of each of them
 }
 
 // order charges twice concurrently under the workflow's lock. No activity has a second attempt.
@@ -155,11 +154,24 @@ func (l *load) save(id string) (ref redisstate.Ref) {
 func (l *load) noteSaved(ref redisstate.Ref) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.saved) > 0 {
-		l.longestPause = max(l.longestPause, time.Since(l.savedAt))
-	}
 	l.saved = append(l.saved, ref)
-	l.savedAt = time.Now()
+	l.savedAt = append(l.savedAt, time.Now())
+}
+
+type period struct{ start, end time.Time }
+
+// longestPause returns the longest time between two saves, not counting the excluded periods. Call it after stop.
+func (l *load) longestPause(excluded ...period) (longest time.Duration) {
+	for i, end := range l.savedAt[1:] {
+		start := l.savedAt[i]
+		pause := end.Sub(start)
+		for _, p := range excluded {
+			overlap := min(p.end.Sub(start), end.Sub(start)) - max(p.start.Sub(start), 0)
+			pause -= max(overlap, 0)
+		}
+		longest = max(longest, pause)
+	}
+	return longest
 }
 
 func (l *load) runOrder(c client.Client) {
@@ -215,7 +227,7 @@ func (l *load) finish() {
 			l.Errorf("got %d lines of log; want at most %d: %s", n, mostLogLines, log)
 		}
 	}
-	l.Logf("%d workflows, %d configs, at most %v between two saves", l.ended.Load(), len(l.saved), l.longestPause.Round(10*time.Millisecond))
+	l.Logf("%d workflows, %d configs, at most %v between two saves", l.ended.Load(), len(l.saved), l.longestPause().Round(10*time.Millisecond))
 }
 
 // mostLogLines allows each connection and the publisher a beginning and an end for each fault of a test.
