@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# Runs the tests three times. The first run has the oldest Go and Temporal, this machine's Redis and the libraries of
-# go.mod. The others have the newest Go, Temporal and libraries, with the newest Redis and the newest Valkey.
+# Runs the tests four times. The first run has the oldest Go and Temporal, this machine's Redis and the libraries of
+# go.mod. The next two have the newest Go, Temporal and libraries, with the newest Redis and the newest Valkey.
+# The last run is like the first, but has the server of tools/embedded, and by default only the package internal/e2e.
+# If ONLY_EMBEDDED is set, that is the only run, and it has this machine's Go.
 # micromamba installs from conda-forge each program whose path is not in NEWEST_REDIS, NEWEST_VALKEY
 # or NEWEST_TEMPORAL. The oldest Temporal is built from tools/temporal, unless OLDEST_TEMPORAL has its path.
 # Go downloads its own versions. NEWEST_GO names another one than the latest.
@@ -66,23 +68,11 @@ toolchain() {
 	go list -m -f 'go{{.Version}}' "go@$1" || fail "could not look up go@$1; check GOPROXY"
 }
 
-old_go=$(toolchain "$(go list -m -f '{{.GoVersion}}' | cut -d . -f 1,2)")
-new_go=${NEWEST_GO:-$(toolchain latest)}
 own_redis=$(command -v redis-server) || fail "there is no redis-server on PATH; run make deps-test"
-redis=$(newest NEWEST_REDIS redis-server redis-server)
-valkey=$(newest NEWEST_VALKEY valkey-server valkey-server)
-temporal=$(newest NEWEST_TEMPORAL temporalio-cli temporal)
-old_temporal=$(oldest_temporal)
-workspace=$(GOTOOLCHAIN=$new_go newest_libraries)
 
-flags=(-count=1 -tags integration -parallel 8)
+parallel=8
 # The suite of Temporal's undocumented behavior runs by itself, since some of its tests are nightly ones.
 suite=^TestUndocumented_
-undocumented=(go test -vet=off -count=1 -tags integration,nightly -parallel 8 -run "$suite" ./internal/e2e)
-tests=(scripts/tests.sh "${flags[@]}" -skip "$suite")
-if [ $# -gt 0 ]; then
-	tests=(go test "${flags[@]}" -skip "$suite" "$@")
-fi
 
 # The tests start the redis-server that is first on PATH.
 mkdir -p "$dir/path"
@@ -90,7 +80,7 @@ export PATH=$dir/path:$PATH
 code=0
 summary=""
 
-# test_on REDIS TEMPORAL GOWORK GO: runs the tests, and adds a line to the summary.
+# test_on REDIS TEMPORAL GOWORK GO [PACKAGE...]: runs the tests, and adds a line to the summary.
 test_on() {
 	ln -sf "$1" "$dir/path/redis-server"
 	local -x GOTOOLCHAIN=$4
@@ -99,8 +89,13 @@ test_on() {
 	versions+=$(GOWORK=$3 go list -m -f $'\t{{.Path}} {{.Version}}' $LIBRARIES | sed '1s/^/\n/')
 	echo "== $versions"
 	local run=(env GOWORK="$3" TEMPORAL_REDIS_TEST_TEMPORAL_CLI="$2" .build/testservers) passed=true
-	"${run[@]}" "${tests[@]}" || passed=false
-	"${run[@]}" "${undocumented[@]}" || passed=false
+	shift 4
+	local flags=(-count=1 -parallel "$parallel") tests=(scripts/tests.sh)
+	if [ $# -gt 0 ]; then
+		tests=(go test -vet=off -timeout 30m)
+	fi
+	"${run[@]}" "${tests[@]}" "${flags[@]}" -tags integration -skip "$suite" "$@" || passed=false
+	"${run[@]}" go test -vet=off -timeout 30m "${flags[@]}" -tags integration,nightly -run "$suite" ./internal/e2e || passed=false
 	if $passed; then
 		summary+="ok      $versions"$'\n'
 	else
@@ -109,8 +104,21 @@ test_on() {
 	fi
 }
 
-test_on "$own_redis" "$old_temporal" off "$old_go"
-test_on "$redis" "$temporal" "$workspace" "$new_go"
-test_on "$valkey" "$temporal" "$workspace" "$new_go"
+if [ -z "${ONLY_EMBEDDED-}" ]; then
+	old_go=$(toolchain "$(go list -m -f '{{.GoVersion}}' | cut -d . -f 1,2)")
+	new_go=${NEWEST_GO:-$(toolchain latest)}
+	redis=$(newest NEWEST_REDIS redis-server redis-server)
+	valkey=$(newest NEWEST_VALKEY valkey-server valkey-server)
+	temporal=$(newest NEWEST_TEMPORAL temporalio-cli temporal)
+	old_temporal=$(oldest_temporal)
+	workspace=$(GOTOOLCHAIN=$new_go newest_libraries)
+
+	test_on "$own_redis" "$old_temporal" off "$old_go" "$@"
+	test_on "$redis" "$temporal" "$workspace" "$new_go" "$@"
+	test_on "$valkey" "$temporal" "$workspace" "$new_go" "$@"
+fi
+# Temporal needs more processor time with PostgreSQL, so fewer tests run at a time.
+parallel=4
+test_on "$own_redis" "$PWD/.build/embedded/temporal" off "${old_go:-$(go env GOTOOLCHAIN)}" "${@:-./internal/e2e}"
 printf '\n%s' "$summary"
 exit $code

@@ -20,6 +20,7 @@ import (
 
 	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 )
 
 // rootFunctions returns a call of each function of the root package that takes a context.Context. The Transport's
@@ -86,7 +87,7 @@ func callNexus(ctx workflow.Context, c nexusCall) error {
 func (s *setup) serveNexus(ctx context.Context, t *testing.T, handle func(ctx context.Context, input string) error) {
 	t.Helper()
 	target := &nexuspb.EndpointTarget_Worker_{Worker: &nexuspb.EndpointTarget_Worker{Namespace: "default", TaskQueue: s.queue}}
-	_, err := s.client.OperatorService().CreateNexusEndpoint(ctx, &operatorservice.CreateNexusEndpointRequest{
+	_, err := s.client.OperatorService().CreateNexusEndpoint(devserver.AsAdmin(ctx), &operatorservice.CreateNexusEndpointRequest{
 		Spec: &nexuspb.EndpointSpec{Name: s.queue, Target: &nexuspb.EndpointTarget{Variant: target}},
 	})
 	must(t, err)

@@ -137,9 +137,12 @@ func (s *Server) checkReady(ctx context.Context) error {
 	return ready.Run()
 }
 
+// Addr returns the server's host:port. The superuser postgres needs no password.
+func (s *Server) Addr() string { return loopback.Address(s.port) }
+
 // URL returns a postgres:// URL for the superuser and the database postgres.
 func (s *Server) URL() string {
-	return "postgres://postgres@" + loopback.Address(s.port) + "/postgres?sslmode=disable"
+	return "postgres://postgres@" + s.Addr() + "/postgres?sslmode=disable"
 }
 
 // Close stops the server and removes its directory.
