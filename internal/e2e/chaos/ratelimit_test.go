@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/workflowservice/v1"
 )
 
 // A round with a rate limit has one app, which gets a backlog of further flows during the fault. If its workers let all of those
@@ -49,6 +51,30 @@ func (a *app) addBacklog(d dice) {
 	}
 }
 
+// backlogTask is an attempt of the backlog that a worker has received.
+type backlogTask struct {
+	stepID     string
+	deadline   time.Time   // without any extension
+	needsRetry atomic.Bool // the last try to report it was throttled, and there was time for another
+}
+
+var backlogTasks sync.Map // by task token
+
+func noteBacklogTask(task *workflowservice.PollActivityTaskQueueResponse) {
+	if s := steps[task.GetActivityId()]; s != nil && s.flow.steps[0].kind == "backlog" {
+		deadline := time.Now().Add(s.activityOptions().StartToCloseTimeout) // the plugin has already replaced the task's timeouts
+		backlogTasks.Store(string(task.GetTaskToken()), &backlogTask{stepID: s.id, deadline: deadline})
+	}
+}
+
+// noteBacklogReport records a try to report an attempt. A worker may give up once Temporal times the attempt out.
+func noteBacklogReport(token []byte, err error) {
+	if value, ok := backlogTasks.Load(string(token)); ok {
+		task := value.(*backlogTask)
+		task.needsRetry.Store(isThrottled(err) && time.Until(task.deadline) > 2*time.Second)
+	}
+}
+
 // checkRateLimit checks that the workers have reached the limit, and that they have given up no report about the backlog. A
 // lost requeue only delays these activities by 30 s, which no other check notices. It would strand one with a long timeout.
 func (r *round) checkRateLimit() {
@@ -56,13 +82,13 @@ func (r *round) checkRateLimit() {
 		report("rate limit", r, "Temporal has throttled no request of a worker, so the round proves nothing")
 	}
 	var lost []string
-	for _, id := range throttledReports.Range {
-		if flowOf(id.(string)).steps[0].kind == "backlog" {
-			lost = append(lost, id.(string))
+	for _, value := range backlogTasks.Range {
+		if task := value.(*backlogTask); task.needsRetry.Load() {
+			lost = append(lost, task.stepID)
 		}
 	}
 	if len(lost) > 0 {
 		slices.Sort(lost)
-		report("lost report", r, "workers have given up %d throttled reports, of %v", len(lost), lost)
+		report("lost report", r, "workers have given up %d throttled reports before their deadlines, of %v", len(lost), lost)
 	}
 }
