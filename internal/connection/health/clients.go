@@ -81,7 +81,9 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	}
 
 	reason := rediserr.ReasonOf(r.err)
-	if !r.usable && c.needsNewClient(reason) {
+	// A server that is no Cluster node any more causes a permanent error, which does not count as an outage.
+	isWrongServer := rediserr.IsReply(r.err) && rediserr.Classify(context.Background(), r.err) == rediserr.Permanent
+	if (!r.usable || isWrongServer) && c.needsNewClient(reason) {
 		_ = c.closeOwn()
 	}
 	switch {
@@ -104,9 +106,11 @@ func (c *clients) needsNewClient(reason rediserr.Reason) bool {
 		return true // the connection may be half-open, and a Cluster's nodes may have other addresses now
 	case reason == rediserr.ReasonReadOnly, reason == rediserr.ReasonMasterDown:
 		return true // the server is a replica, and only a new connection finds the master behind a DNS name or a proxy
+	case isCluster && (reason == rediserr.ReasonClusterDown || reason == rediserr.ReasonDenied || reason == rediserr.ReasonRefused):
+		// The address may no longer belong to the Cluster, and the client may know no other.
 	case reason == rediserr.ReasonDenied:
 		return false
-	case isCluster && reason != rediserr.ReasonClusterDown:
+	case isCluster:
 		return false // the node is still a member, so the client's slot map will show a new master
 	}
 	return time.Since(c.ownSince) >= maxAgeWhileRejected // the server may have been replaced without knowing it

@@ -72,3 +72,20 @@ func TestProbes_and_their_spare_client_find_a_Cluster_whose_nodes_were_replaced(
 		return slow.spare.last.Load().isBetterThan(timesOut)
 	})
 }
+
+func TestProbes_leave_a_former_node_whose_address_responds_with_errors(t *testing.T) {
+	t.Parallel()
+	for _, reply := range []string{"WRONGPASS invalid username-password pair", "ERR shard is gone", "ERR This instance has cluster support disabled"} {
+		old := mini.Start(t)
+		client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{old.Addr()}, NewClient: redisdial.NewClient})
+		t.Cleanup(func() { _ = client.Close() })
+		p := newTestProber(t, client, testOptions(t))
+		p.choose(t.Context()) // the probes' client knows only the old node
+
+		mini.ReplaceNode(t, old, client)
+		mini.Restart(t, old)
+		old.SetError(reply)
+		p.ownSince = p.ownSince.Add(-maxAgeWhileRejected)
+		testinfra.Eventually(t, "a probe reaches the new node after "+reply, func() bool { return p.probe(t.Context()).err == nil })
+	}
+}
