@@ -242,7 +242,7 @@ func TestWaitingClient_keeps_its_connections_between_waits_and_closes_unused_one
 	server := redistest.Start(t)
 	control := server.ControlClient(t)
 	client := redis.NewClient(&redis.Options{Addr: server.Addr(), PoolSize: waits})
-	waiting, _ := waitingClient(client, lifetime).(*redis.Client)
+	waiting, _ := waitingClient(client, client, lifetime).(*redis.Client)
 	t.Cleanup(func() { _, _ = client.Close(), waiting.Close() })
 
 	before := statOf(t, control, "connected_clients:")

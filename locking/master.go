@@ -46,7 +46,7 @@ type master struct {
 
 func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog.Logger, b *background) *master {
 	waiting := redisdial.NewPerServer(client, func(server *redis.Client) redis.UniversalClient {
-		return waitingClient(server, waitingConnLifetime)
+		return waitingClient(client, server, waitingConnLifetime)
 	})
 	m := &master{
 		client:     client,

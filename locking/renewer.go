@@ -33,11 +33,12 @@ type renewer struct {
 }
 
 func newRenewer(client redis.UniversalClient) *renewer {
-	return &renewer{client: client, spare: redisdial.NewPerServer(client, spareClient)}
+	spare := redisdial.NewPerServer(client, func(server *redis.Client) redis.UniversalClient { return spareClient(client, server) })
+	return &renewer{client: client, spare: spare}
 }
 
-func spareClient(server *redis.Client) redis.UniversalClient {
-	return redisdial.Separate(server, func(o *redis.Options) {
+func spareClient(main redis.UniversalClient, server *redis.Client) redis.UniversalClient {
+	return redisdial.SeparateServer(main, server, func(o *redis.Options) {
 		o.PoolSize = min(max(o.PoolSize/4, 1), sparePool)
 		o.ConnMaxIdleTime = spareIdle
 	})

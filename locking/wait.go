@@ -54,9 +54,9 @@ func addWakeUp(ctx context.Context, pipe redis.Pipeliner, queue string, permit i
 func wakeUpMember(permit int) string { return strconv.Itoa(max(permit, 1)) }
 
 // waitingClient returns a client for blocking waits on one server, so that they take no connections from other commands.
-func waitingClient(server *redis.Client, connLifetime time.Duration) redis.UniversalClient {
+func waitingClient(main redis.UniversalClient, server *redis.Client, connLifetime time.Duration) redis.UniversalClient {
 	const readTimeout = maxBlock + time.Second
-	waiting := redisdial.Separate(server, func(o *redis.Options) {
+	waiting := redisdial.SeparateServer(main, server, func(o *redis.Options) {
 		o.PoolSize = min(2*o.PoolSize, maxBlockedWaiters)
 		o.PoolTimeout = pollEvery
 		o.MaxIdleConns = 0 // no limit: waits that time out together need their connections again in a moment

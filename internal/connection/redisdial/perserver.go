@@ -27,7 +27,7 @@ type expiringClient struct {
 	expiry *time.Timer
 }
 
-// NewPerServer returns a PerServer that calls create, which usually calls Separate, when it needs a client for a server.
+// NewPerServer returns a PerServer that calls create, which usually calls SeparateServer, when it needs a client for a server.
 // It returns nil if main is neither a *redis.Client nor a *redis.ClusterClient.
 func NewPerServer(main redis.UniversalClient, create func(server *redis.Client) redis.UniversalClient) *PerServer {
 	switch main.(type) {

@@ -37,6 +37,19 @@ func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.U
 	return nil
 }
 
+// SeparateServer is like Separate for one server of main. On a Cluster, it uses the NewClient function of main, whose
+// hooks may be the only way to reach a node.
+func SeparateServer(main redis.UniversalClient, server *redis.Client, change func(*redis.Options)) redis.UniversalClient {
+	cluster, isCluster := main.(*redis.ClusterClient)
+	if !isCluster {
+		return Separate(server, change)
+	}
+	o := separateOptions(*server.Options())
+	o.Dialer = cluster.Options().Dialer // NewClient may have wrapped the server's dialer, and would wrap it again
+	change(o)
+	return quiet(cluster.Options().NewClient(o))
+}
+
 // seedKeys is the number of keys whose masters a new Cluster client starts from. One master that responds is enough.
 const seedKeys = 16
 
