@@ -266,3 +266,22 @@ func TestThrottling_asks_earlier_for_more_time(t *testing.T) {
 		s.want(65*time.Second, results, 1, 1)
 	})
 }
+
+func TestThrottling_extends_a_short_timeout_immediately(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Minute)
+		s.schedule(1, On, workflow.ActivityOptions{StartToCloseTimeout: 5 * time.Second})
+		s.want(time.Second, updates, 2, 2)
+		s.want(59*time.Second, updates, 2, 2)
+	})
+}
+
+func TestThrottling_does_not_hold_back_attempts_that_are_about_to_time_out(t *testing.T) {
+	t.Parallel()
+	simulate(t, 4*time.Second, func(_ *testing.T, s *simulation) {
+		s.fail(errThrottled, updates)
+		s.schedule(15, On, workflow.ActivityOptions{StartToCloseTimeout: 5 * time.Second})
+		s.want(5*time.Second, results, 15, 15)
+	})
+}
