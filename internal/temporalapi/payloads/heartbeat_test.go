@@ -43,6 +43,11 @@ func TestStore_needs_neither_Redis_nor_a_permit_for_details_that_SelectDriver_ha
 	if driver, err := d.SelectDriver(converter.StorageDriverSelectContext{Context: ctx}, details); driver == nil {
 		t.Fatalf("got no driver and %v for a canceled activity; want Redis", err)
 	}
+	// On a busy machine, SelectDriver returns while the write is still in flight.
+	started, _ := d.earlyWrites.byPayload.Load(details)
+	if write, ok := started.(*earlyWrite); ok {
+		<-write.done
+	}
 	master.Close()
 	call := converter.StorageDriverStoreContext{Context: ctx, Limiter: permits[*commonpb.Payload]{semaphore.NewWeighted(0)}}
 	if claims, err := d.Store(call, []*commonpb.Payload{details}); err != nil || claims[0].ClaimData[claimID] == "" {
