@@ -45,6 +45,7 @@ func TestLease_outlives_the_connections_of_its_pool(t *testing.T) {
 				insideHold, err := m.holds().Check(t.Context(), aClaim, keep(t, m, aClaim))
 				must(t, err)
 				leases := []*Lease{acquire(t, m, "lock"), acquire(t, m, "limit", WithPlaces(2)), insideHold}
+				awaitAllMasters(t, m, len(leases)) // Acquire returns after a majority, and the fault would swallow the last grant
 
 				for _, balancer := range balancers {
 					kill(balancer)
