@@ -33,6 +33,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -55,6 +56,7 @@ type simulation struct {
 	outage  time.Duration // Redis is unavailable for so long from the start
 	service workflowservice.WorkflowServiceClient
 	stop    func()
+	worker  *workerInterceptor
 	backlog chan *workflowservice.PollActivityTaskQueueResponse
 
 	mu       sync.Mutex
@@ -84,6 +86,7 @@ func (s *simulation) startWorker() {
 	logger := slog.New(slog.NewTextHandler(s, nil))
 	around, err := NewWorker(s, Options{Logger: logger, Registerer: prometheus.NewRegistry()})
 	testinfra.Must(s.t, err)
+	s.worker, _ = around.(*workerInterceptor)
 	options := worker.Options{Interceptors: []interceptor.WorkerInterceptor{around}, DisableWorkflowWorker: true, WorkerStopTimeout: time.Minute}
 	tasks, err := activitytask.Configure(&options, "queue", DefaultHoldSlots)
 	testinfra.Must(s.t, err)
@@ -107,11 +110,15 @@ func (s *simulation) startWorker() {
 }
 
 func (s *simulation) Enter() (Resources, func(), error) {
-	return Resources{Publisher: noPublisher{}, Health: s, LockHealth: s}, func() {}, nil
+	return Resources{Publisher: noPublisher{}, Health: s, LockHealth: s, Locks: s}, func() {}, nil
 }
 func (*simulation) Publisher() notifier.Publisher { return nil }
 func (*simulation) Changed() <-chan struct{}      { return nil }
 func (s *simulation) Available() bool             { return time.Since(s.started) >= s.outage }
+
+func (*simulation) Acquire(context.Context, string, ...locking.Option) (*locking.Lease, error) {
+	return nil, locking.ErrNotAcquired
+}
 
 func (s *simulation) Write(line []byte) (int, error) {
 	s.mu.Lock()

@@ -1,6 +1,7 @@
 package interceptors
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"go.temporal.io/sdk/workflow"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
@@ -32,6 +34,7 @@ func TestThrottling_a_report_is_retried_only_after_a_wait(t *testing.T) {
 		"a result":           {outage: 2 * time.Second, err: errThrottled, method: results, want: 1},
 		"a requeue":          {outage: time.Hour, err: errThrottled, method: failures, want: 1},
 		"Temporal is down":   {outage: 2 * time.Second, err: errTemporalDown, method: results, want: 1},
+		"Temporal hangs":     {outage: 2 * time.Second, err: serviceerror.NewDeadlineExceeded("timeout"), method: results, want: 1},
 		"no wait":            {err: errThrottled, method: results},
 		"after the deadline": {outage: 2 * time.Second, startToClose: time.Minute, err: errThrottled, method: results},
 		"a final error":      {outage: 2 * time.Second, err: serviceerror.NewNotFound("completed"), method: results},
@@ -183,6 +186,18 @@ func TestThrottling_spreads_optional_requeues_but_not_those_of_a_stop(t *testing
 		s.stop()
 		s.want(70*time.Second, failures, 100, 100)
 		s.want(70*time.Second, updates, 200, 200)
+	})
+}
+
+func TestThrottling_requeues_all_attempts_whose_turn_is_far_off(t *testing.T) {
+	t.Parallel()
+	simulate(t, 0, func(_ *testing.T, s *simulation) {
+		for i := range 100 {
+			s.worker.lines.Join(waitlist.Name{Name: "lock"}, waitlist.Waiter{ID: strconv.Itoa(i)}).Block(blocker{}, 1)
+		}
+		s.throttle(ownNamespace, time.Minute)
+		s.dispatch(50, callHeader{Named: &named{Locks: []string{"lock"}}}, workflow.ActivityOptions{})
+		s.want(5*time.Second, failures, 50, 50)
 	})
 }
 

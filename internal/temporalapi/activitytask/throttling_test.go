@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -246,4 +247,43 @@ func TestNamespace_is_throttled_only_by_requests_of_workers(t *testing.T) {
 			t.Error("after a rejected poll, the namespace's requeues still delay those of others")
 		}
 	})
+}
+
+func TestReport_is_retried_if_the_activity_waits_or_has_waited_in_Temporal(t *testing.T) {
+	t.Parallel()
+	for name, requeue := range map[string]func(*Clock){
+		"this attempt is requeued": func(c *Clock) { c.Requeue(context.Background(), ForTurn, time.Minute) },
+		"an earlier attempt was":   func(c *Clock) { c.requeued = 1 },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _, _ := begin(t, options{startToClose: time.Hour})
+			requeue(c)
+			next := errThrottled
+			err := report(t.Context(), []byte(c.task.token), time.Now(), func(context.Context) (err error) {
+				err, next = next, nil
+				return err
+			})
+			if err != nil {
+				t.Errorf("%s: got %v; want a second try", name, err)
+			}
+		})
+	}
+}
+
+func TestNamespace_warns_once_for_a_period_and_not_for_each_burst(t *testing.T) {
+	t.Parallel()
+	for between, want := range map[time.Duration]int{5 * time.Second: 1, time.Minute: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			var logged strings.Builder
+			n := newNamespace("", slog.New(slog.NewTextHandler(&logged, nil)))
+			for range 25 * time.Minute / between {
+				n.noteThrottled(new(workflowservice.PollActivityTaskQueueRequest))
+				n.noteWaiter()
+				<-time.After(between)
+			}
+			if got := strings.Count(logged.String(), "WARN"); got != want {
+				t.Errorf("a rejection every %v gives %d warnings in 25 minutes; want %d", between, got, want)
+			}
+		})
+	}
 }
