@@ -31,7 +31,9 @@ func Check(run func() int, ignored ...string) (exitCode int) {
 		return report(err)
 	}
 	defer func() { _ = os.Remove(dir) }() // the directory stays if it has leftovers, or the logs of a failed test
-	if err := errors.Join(os.Setenv("TMPDIR", dir), os.Setenv(checkedEnv, "1")); err != nil {
+	// Under root, PostgreSQL runs as another user, who has to reach its own directory inside this one.
+	passable := os.Chmod(dir, 0o711) //nolint:gosec // others can neither list nor change the directory
+	if err := errors.Join(passable, os.Setenv("TMPDIR", dir), os.Setenv(checkedEnv, "1")); err != nil {
 		return report(err)
 	}
 	if code := run(); code != 0 {
