@@ -189,6 +189,21 @@ func TestThrottling_spreads_optional_requeues_but_not_those_of_a_stop(t *testing
 	})
 }
 
+func TestThrottling_starts_no_optional_requeue_while_updates_are_rejected(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, 2*time.Minute)
+		s.schedule(10, On, queueTimeout)
+		s.runUntil(59 * time.Second)
+		s.fail(errThrottled, updates)
+		s.schedule(10, On, workflow.ActivityOptions{StartToCloseTimeout: 10 * time.Second}) // these ask for more time immediately
+		s.runUntil(62 * time.Second)
+		s.fail(nil, updates)
+		s.want(70*time.Second, failures, 0, 0)
+		s.want(125*time.Second, failures, 16, 20)
+	})
+}
+
 func TestThrottling_requeues_all_attempts_whose_turn_is_far_off(t *testing.T) {
 	t.Parallel()
 	simulate(t, 0, func(_ *testing.T, s *simulation) {
@@ -251,23 +266,62 @@ func TestThrottling_spreads_the_end_of_an_outage(t *testing.T) {
 	})
 }
 
-func TestThrottling_makes_only_optional_heartbeats_rarer(t *testing.T) {
+func TestThrottling_skips_only_the_optional_heartbeats_of_many_waiters(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		timeout, throttledFor time.Duration
-		want                  int
+		waiters, want         int
 	}{
-		{timeout: 10 * time.Second, want: 12},
-		{timeout: 10 * time.Second, throttledFor: time.Minute, want: 12},
-		{want: 2},
-		{throttledFor: time.Minute},
+		{waiters: 50, timeout: 10 * time.Second, throttledFor: time.Minute, want: 12 * 50},
+		{waiters: 50, want: 2 * 50},
+		{waiters: 50, throttledFor: time.Minute, want: 2 * 20},
+		{waiters: 20, throttledFor: time.Minute, want: 2 * 20},
 	} {
 		simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
 			s.throttle(ownNamespace, test.throttledFor)
-			s.schedule(1, On, workflow.ActivityOptions{HeartbeatTimeout: test.timeout, ScheduleToStartTimeout: time.Minute})
+			s.schedule(test.waiters, On, workflow.ActivityOptions{HeartbeatTimeout: test.timeout, ScheduleToStartTimeout: time.Minute})
 			s.want(59*time.Second, heartbeats, test.want, test.want)
 		})
 	}
+}
+
+func TestThrottling_does_not_end_with_a_burst_of_skipped_heartbeats(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.schedule(50, On, queueTimeout)
+		s.runUntil(20 * time.Second)
+		s.throttle(ownNamespace, 22*time.Second)
+		s.want(49*time.Second, heartbeats, 20, 20)
+		s.want(51*time.Second, heartbeats, 20+50, 20+50)
+	})
+}
+
+func TestThrottling_skips_at_most_three_heartbeats_in_a_row(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.worker.options.Pause.HoldFor = time.Hour // a requeue would send a heartbeat too
+		s.throttle(ownNamespace, 2*time.Minute)
+		s.schedule(20, On, queueTimeout)
+		s.runUntil(time.Second / 2)
+		s.schedule(5, On, queueTimeout) // the first 20 always use the allowance just before these
+		s.want(99*time.Second, heartbeats, 3*20, 3*20)
+		s.want(101*time.Second, heartbeats, 4*20+5, 4*20+5)
+		s.want(126*time.Second, heartbeats, 5*20+5, 5*20+5)
+	})
+}
+
+func TestThrottling_sends_no_optional_heartbeat_while_updates_are_rejected(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Minute)
+		s.schedule(5, On, queueTimeout)
+		s.runUntil(24 * time.Second)
+		s.fail(errThrottled, updates)
+		s.schedule(10, On, workflow.ActivityOptions{StartToCloseTimeout: 10 * time.Second}) // these ask for more time immediately
+		s.want(26*time.Second, heartbeats, 0, 0)
+		s.fail(nil, updates)
+		s.want(51*time.Second, heartbeats, 15, 15)
+	})
 }
 
 func TestThrottling_asks_earlier_for_more_time(t *testing.T) {

@@ -29,6 +29,7 @@ type namespace struct {
 	// These apply only while the namespace is throttled.
 	requeueing               chan struct{}
 	optionalRequeues         *rate.Limiter
+	optionalHeartbeats       *rate.Limiter
 	fastResumes, slowResumes *rate.Limiter
 }
 
@@ -39,6 +40,11 @@ const (
 	// above polls, so no task would be polled until the last requeue is over, and the first would time out in the queue.
 	// An attempt that is declined starts a new wait, so of those that arrived together, about 16 leave each minute.
 	optionalRequeuesPerSecond = 1
+	// optionalHeartbeatsPerSecond is enough for minWaiterLimit waiters, so these notice a cancellation as quickly as usual.
+	// The heartbeats of hundreds would crowd out all other requests.
+	optionalHeartbeatsPerSecond = 1
+	// maxSkippedHeartbeats lets the other waiters notice a cancellation within 100 s, unless the namespace is overloaded.
+	maxSkippedHeartbeats = 3
 	// After an outage, waiters resume at the higher of these rates, and at the lower one while the namespace is overloaded.
 	// Each sends a heartbeat and soon a result. All of these at the same moment would crowd out the requests for more
 	// time, and the heartbeats of unrelated activities.
@@ -48,12 +54,13 @@ const (
 
 func newNamespace(name string, logger *slog.Logger) *namespace {
 	return &namespace{
-		logger:           logger.With("op", "activity", "temporal_namespace", name),
-		warnings:         rate.Sometimes{Interval: minWarningInterval},
-		requeueing:       make(chan struct{}, cap(requeueing)),
-		optionalRequeues: rate.NewLimiter(optionalRequeuesPerSecond, cap(requeueing)),
-		fastResumes:      rate.NewLimiter(fastResumesPerSecond, fastResumesPerSecond/5),
-		slowResumes:      rate.NewLimiter(slowResumesPerSecond, 1),
+		logger:             logger.With("op", "activity", "temporal_namespace", name),
+		warnings:           rate.Sometimes{Interval: minWarningInterval},
+		requeueing:         make(chan struct{}, cap(requeueing)),
+		optionalRequeues:   rate.NewLimiter(optionalRequeuesPerSecond, cap(requeueing)),
+		optionalHeartbeats: rate.NewLimiter(optionalHeartbeatsPerSecond, minWaiterLimit),
+		fastResumes:        rate.NewLimiter(fastResumesPerSecond, fastResumesPerSecond/5),
+		slowResumes:        rate.NewLimiter(slowResumesPerSecond, 1),
 	}
 }
 
@@ -84,9 +91,22 @@ func (n *namespace) requeueTurns() chan struct{} {
 	return requeueing
 }
 
-// allowOptionalRequeue reports whether an attempt that could keep waiting in the worker may be requeued now.
+// allowOptionalRequeue reports whether an attempt that could keep waiting in the worker may be requeued now. A
+// requeue and the next attempt take about seven requests, each of which may cost another waiter its update.
 func (n *namespace) allowOptionalRequeue() bool {
+	if n.isOverloaded() {
+		return false
+	}
 	return !n.isThrottled() || n.optionalRequeues.Allow()
+}
+
+// allowOptionalHeartbeat implements Clock.AllowOptionalHeartbeat. Heartbeats rank above the requests for more time, so none is
+// allowed while those are rejected.
+func (n *namespace) allowOptionalHeartbeat(skipped int) bool {
+	if n.isOverloaded() {
+		return false
+	}
+	return !n.isThrottled() || skipped >= maxSkippedHeartbeats || n.optionalHeartbeats.Allow()
 }
 
 // allowResume reports whether a waiter of a throttled namespace may resume now.
