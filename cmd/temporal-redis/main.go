@@ -102,7 +102,8 @@ func rootCommand(s cli.Streams, env cli.Lookup) *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
-	root.AddCommand(watch(s, env), serve(s, env), config(s, env), locks.Command(s, env), limits.Command(s, env), doctor.Command(s, env), migrate(s), version(s))
+	root.AddCommand(watch(s, env), serve(s, env), config(s, env),
+		locks.Command(s, env), limits.Command(s, env), doctor.Command(s, env), migrate(s), version(s))
 	completeHelp(root)
 	root.SetOut(s.Out)
 	root.SetErr(s.Err)

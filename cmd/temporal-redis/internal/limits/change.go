@@ -76,9 +76,10 @@ const pauseReminder = "Schedule-to-start and schedule-to-close timeouts keep run
 func pauseLimit(s cli.Streams, env cli.Lookup) *cobra.Command {
 	var c changeCommand
 	cmd := &cobra.Command{
-		Use:     "pause NAME",
-		Short:   "Let no activity start under a limit",
-		Long:    cli.Reflow("Let no activity start under a limit, on any worker, within a second. Running activities finish. "+pauseReminder, cli.HelpWidth),
+		Use:   "pause NAME",
+		Short: "Let no activity start under a limit",
+		Long: cli.Reflow("Let no activity start under a limit, on any worker, within a second. "+
+			"Running activities finish. "+pauseReminder, cli.HelpWidth),
 		Example: "  temporal-redis limits pause anthropic --for 10m",
 		Args:    cobra.MatchAll(cobra.ExactArgs(1), c.parseTarget),
 		RunE: func(cmd *cobra.Command, _ []string) error {
