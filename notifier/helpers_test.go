@@ -13,6 +13,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
@@ -149,23 +150,14 @@ func wantNoEvent(t *testing.T, s *Subscription) {
 	}
 }
 
-// commands counts the commands and pipelines of a client.
-type commands struct{ atomic.Int32 }
-
-func (*commands) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (c *commands) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		c.Add(1)
-		return next(ctx, cmd)
-	}
-}
-
-func (c *commands) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		c.Add(1)
-		return next(ctx, cmds)
-	}
+// countRoundTrips counts the commands and pipelines of a client.
+func countRoundTrips(client *redis.Client) *atomic.Int32 {
+	count := new(atomic.Int32)
+	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		count.Add(1)
+		return send(ctx, cmds)
+	}))
+	return count
 }
 
 var must = testinfra.Must

@@ -117,20 +117,17 @@ func TestActive_leaves_out_a_workflow_that_ends_while_its_task_is_listed(t *test
 
 // concurrentReads records how many transactions of a client were in flight at the same time.
 type concurrentReads struct {
-	commands
 	mu   sync.Mutex
 	now  int
 	most int
 }
 
-func (c *concurrentReads) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		if cmds[0].Name() == "multi" {
-			c.change(+1)
-			defer c.change(-1)
-		}
-		return next(ctx, cmds)
+func (c *concurrentReads) record(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	if cmds[0].Name() == "multi" {
+		c.change(+1)
+		defer c.change(-1)
 	}
+	return send(ctx, cmds)
 }
 
 func (c *concurrentReads) change(by int) {
@@ -153,7 +150,7 @@ func TestHub_reads_few_logs_at_a_time_and_logs_one_gap(t *testing.T) {
 	server, direct := embedded(t)
 	proxy := faultproxy.Start(t, server.Addr())
 	client, reads := through(t, proxy, nil), new(concurrentReads)
-	client.AddHook(reads)
+	client.AddHook(redistest.OnPipeline(reads.record))
 	var log strings.Builder
 	h, err := NewSubscriber(client, SubscriberOptions{
 		CheckEvery: time.Hour, Logger: slog.New(slog.NewTextHandler(&log, nil)), Registerer: prometheus.NewRegistry(),

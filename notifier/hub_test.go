@@ -72,8 +72,7 @@ func TestHub_Connected_follows_outages(t *testing.T) {
 func TestHub_delivers_messages_without_reading_the_log(t *testing.T) {
 	t.Parallel()
 	server, client := embedded(t)
-	sent := new(commands)
-	client.AddHook(sent)
+	sent := countRoundTrips(client)
 	s := mustSubscribe(t, openHub(t, client, SubscriberOptions{CheckEvery: time.Hour}), "w")
 	first, second := openPublisher(t, clientOf(t, server), PublisherOptions{}), openPublisher(t, clientOf(t, server), PublisherOptions{})
 	mustPublish(t, first, status("w", "a", 1, StatusPending)) // creates the log, which is read once

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -106,7 +107,7 @@ func TestHealth_reports_that_access_is_denied(t *testing.T) {
 
 // tunnel makes a client dial another address than its options have.
 type tunnel struct {
-	pipelineHook
+	redis.Hook
 	to string
 }
 
@@ -118,7 +119,7 @@ func TestHealth_probes_through_the_dial_hooks_of_the_applications_client(t *test
 	t.Parallel()
 	o := quiet()
 	o.Client = newClientAt(t, unusedAddress(t))
-	o.Client.AddHook(&tunnel{to: newServer(t).Addr()})
+	o.Client.AddHook(&tunnel{Hook: redistest.PassOn, to: newServer(t).Addr()})
 	conn := connect(t, o)
 	conn.Health().Start()
 	awaitHealth(t, conn.Health(), HealthUp)

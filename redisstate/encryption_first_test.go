@@ -162,12 +162,12 @@ func TestSource_replaces_only_the_plain_text_that_it_has_seen(t *testing.T) {
 		r.set(r.openStore(Options{}), "id", "plain")
 		client := newClient(t, r.server)
 		var requests atomic.Int64
-		client.AddHook(hook{before: func([]redis.Cmder) error {
+		client.AddHook(beforeRequests(func([]redis.Cmder) error {
 			if int(requests.Add(1)) == test.before {
 				return test.happens(r)
 			}
 			return nil
-		}})
+		}))
 		_, outcome, _ := newStore(t, client, o).loader.load(t.Context(), ID("id"))
 		if got := r.raw("id"); outcome != test.wantOutcome || !strings.Contains(got, test.want) {
 			t.Errorf("%s: got %s, and Redis has %q; want %s and %q", name, outcome, got, test.wantOutcome, test.want)

@@ -101,7 +101,7 @@ func newDeniedClient(t *testing.T) redis.UniversalClient {
 func newReplyingClient(t *testing.T, reply replyError) redis.UniversalClient {
 	t.Helper()
 	client := newClient(t, newServer(t))
-	client.AddHook(hook{before: func([]redis.Cmder) error { return reply }})
+	client.AddHook(beforeRequests(func([]redis.Cmder) error { return reply }))
 	return client
 }
 
@@ -249,11 +249,11 @@ func TestCalls_are_retried_after_an_unknown_error_reply(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, newServer(t))
 	var hasFailed atomic.Bool
-	client.AddHook(hook{before: func([]redis.Cmder) error {
+	client.AddHook(beforeRequests(func([]redis.Cmder) error {
 		if hasFailed.Swap(true) {
 			return nil
 		}
 		return replyError("ERR a reply of an unfamiliar proxy")
-	}})
+	}))
 	save(t, newStore(t, client, quiet()), Entry{ID: "a", Value: 1})
 }

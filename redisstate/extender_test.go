@@ -129,8 +129,7 @@ func TestReads_extend_many_configs_together(t *testing.T) {
 	}
 	refs := save(t, store, entries...)
 	passTime(store, DefaultTTL/2)
-	requests := &pipelineHook{}
-	client.AddHook(requests)
+	requests := watchPipelines(client, nil)
 	for _, ref := range refs {
 		if _, err := store.Get(t.Context(), ref.Key()); err != nil {
 			t.Fatal(err)
@@ -140,7 +139,7 @@ func TestReads_extend_many_configs_together(t *testing.T) {
 		sent, _ := extensions(t, o.Registerer)
 		return sent == len(refs)
 	})
-	if n := requests.pipelines.Load(); n > 100 {
+	if n := requests.Load(); n > 100 {
 		t.Errorf("got %d requests for %d configs; want at most 100", n, len(refs))
 	}
 }

@@ -7,59 +7,37 @@ import (
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// hook calls a function before each command or pipeline of a client. It ignores the
-// commands that go-redis sends on a new connection.
-type hook struct {
-	before func(cmds []redis.Cmder) error // an error is returned for all commands, and nothing is sent
-}
-
-func (hook) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (h hook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		return h.around([]redis.Cmder{cmd}, func() error { return next(ctx, cmd) })
-	}
-}
-
-func (h hook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		return h.around(cmds, func() error { return next(ctx, cmds) })
-	}
-}
-
-func (h hook) around(cmds []redis.Cmder, send func() error) error {
-	if slices.Contains([]string{"hello", "auth", "client", "select"}, cmds[0].Name()) {
-		return send()
-	}
-	if err := h.before(cmds); err != nil {
-		for _, cmd := range cmds {
-			cmd.SetErr(err)
+// beforeRequests returns a hook that calls before ahead of each command or pipeline, except those that go-redis sends on a
+// new connection. If before returns an error, all commands get that error, and nothing is sent.
+func beforeRequests(before func(cmds []redis.Cmder) error) redistest.Hook {
+	return func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		if slices.Contains([]string{"hello", "auth", "client", "select"}, cmds[0].Name()) {
+			return send(ctx, cmds)
 		}
-		return err
+		if err := before(cmds); err != nil {
+			for _, cmd := range cmds {
+				cmd.SetErr(err)
+			}
+			return err
+		}
+		return send(ctx, cmds)
 	}
-	return send()
 }
 
-// pipelineHook counts the pipelines of a client. It calls before, if set, with the number of each, from 1.
-type pipelineHook struct {
-	pipelines atomic.Int64
-	before    func(number int, cmds []redis.Cmder)
-}
-
-func (*pipelineHook) DialHook(next redis.DialHook) redis.DialHook          { return next }
-func (*pipelineHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-
-func (h *pipelineHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	count := func(cmds []redis.Cmder) error {
-		number := int(h.pipelines.Add(1))
-		if h.before != nil {
-			h.before(number, cmds)
+// watchPipelines counts the pipelines of a client. It calls before, unless that is nil, with the number of each, from 1.
+func watchPipelines(client *redis.Client, before func(number int, cmds []redis.Cmder)) (count *atomic.Int64) {
+	count = new(atomic.Int64)
+	client.AddHook(redistest.OnPipeline(beforeRequests(func(cmds []redis.Cmder) error {
+		if number := int(count.Add(1)); before != nil {
+			before(number, cmds)
 		}
 		return nil
-	}
-	return hook{before: count}.ProcessPipelineHook(next)
+	})))
+	return count
 }
 
 // commandLog records the names of the commands that a client sends, by request.
@@ -70,7 +48,7 @@ type commandLog struct {
 
 func recordCommands(client *redis.Client) *commandLog {
 	l := new(commandLog)
-	client.AddHook(hook{before: func(cmds []redis.Cmder) error {
+	client.AddHook(beforeRequests(func(cmds []redis.Cmder) error {
 		var names []string
 		for _, cmd := range cmds {
 			names = append(names, cmd.Name())
@@ -79,7 +57,7 @@ func recordCommands(client *redis.Client) *commandLog {
 		defer l.mu.Unlock()
 		l.requests = append(l.requests, names)
 		return nil
-	}})
+	}))
 	return l
 }
 
@@ -102,13 +80,13 @@ func (e replyError) Error() string { return string(e) }
 func (replyError) RedisError()     {}
 
 // failCommand returns an error for commands with this name, and does not send them.
-func failCommand(command string, err error) hook {
-	return hook{before: func(cmds []redis.Cmder) error {
+func failCommand(command string, err error) redistest.Hook {
+	return beforeRequests(func(cmds []redis.Cmder) error {
 		if slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return cmd.Name() == command }) {
 			return err
 		}
 		return nil
-	}}
+	})
 }
 
 const errLoading = replyError("LOADING Redis is loading the dataset in memory")
@@ -117,11 +95,11 @@ const errLoading = replyError("LOADING Redis is loading the dataset in memory")
 // miniredis in reply to MULTI would leave unread replies on the connection.
 func outageOf(client *redis.Client) (on *atomic.Bool) {
 	on = new(atomic.Bool)
-	client.AddHook(hook{before: func([]redis.Cmder) error {
+	client.AddHook(beforeRequests(func([]redis.Cmder) error {
 		if on.Load() {
 			return errLoading
 		}
 		return nil
-	}})
+	}))
 	return on
 }

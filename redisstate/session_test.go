@@ -135,9 +135,9 @@ func TestSession_reports_whether_it_exists_when_it_is_extended(t *testing.T) {
 	want("without values", false, nil)
 	must(t, session.Set(t.Context(), "step", 1))
 	want("with a value", true, nil)
-	client.AddHook(hook{before: func(cmds []redis.Cmder) error {
+	client.AddHook(beforeRequests(func(cmds []redis.Cmder) error {
 		cmds[len(cmds)-1].(*redis.IntCmd).SetVal(1) // a replica answers EXISTS
 		return replyError("READONLY You can't write against a read only replica.")
-	}})
+	}))
 	want("on a replica", false, ErrUnavailable)
 }

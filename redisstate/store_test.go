@@ -130,7 +130,7 @@ func TestGetMany_reads_large_configs_in_several_pipelines(t *testing.T) {
 	client := newClient(t, server)
 	var mu sync.Mutex
 	most := 0 // bytes that one pipeline may return, if all configs have the maximum size
-	client.AddHook(&pipelineHook{before: func(_ int, cmds []redis.Cmder) {
+	watchPipelines(client, func(_ int, cmds []redis.Cmder) {
 		total := 0
 		for _, cmd := range cmds {
 			switch cmd.Name() {
@@ -143,7 +143,7 @@ func TestGetMany_reads_large_configs_in_several_pipelines(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		most = max(most, total)
-	}})
+	})
 	reader := newStore(t, client, Options{NearCacheBytes: noNearCache, MaxConfigBytes: largest})
 
 	found, err := reader.GetMany(t.Context(), keys...)

@@ -31,11 +31,11 @@ func TestSet_keeps_references_of_other_processes_readable(t *testing.T) {
 			other := newStore(t, newClient(t, server), o)
 			refs := save(t, other, Entry{ID: "a", Workflow: "w", Value: 1})
 			client := newClient(t, server)
-			client.AddHook(&pipelineHook{before: func(number int, _ []redis.Cmder) {
+			watchPipelines(client, func(number int, _ []redis.Cmder) {
 				if number == interruptedAt {
 					refs = append(refs, save(t, other, Entry{ID: "a", Workflow: "w", Value: 2})...)
 				}
-			}})
+			})
 			refs = append(refs, save(t, newStore(t, client, o), Entry{ID: "a", Workflow: "z", Value: test.value})...)
 			for i, ref := range refs {
 				if _, err := other.Get(t.Context(), ref.Key()); err != nil {
@@ -64,14 +64,13 @@ func TestSet_takes_few_round_trips(t *testing.T) {
 		"a longer TTL":     {roundTrips: 2, entries: []Entry{{ID: "a", Workflow: "w", Value: 1, TTL: 2 * DefaultTTL}}},
 	} {
 		client := newClient(t, newServer(t))
-		requests := &pipelineHook{}
-		client.AddHook(requests)
+		requests := watchPipelines(client, nil)
 		s := newStore(t, client, quiet())
 		save(t, s, Entry{ID: "a", Workflow: "w", Value: 1}, Entry{ID: "b", Workflow: "w", Value: 1})
-		requests.pipelines.Store(0)
+		requests.Store(0)
 		save(t, s, test.entries...)
-		if int(requests.pipelines.Load()) != test.roundTrips {
-			t.Errorf("%s: got %d round trips; want %d", name, requests.pipelines.Load(), test.roundTrips)
+		if int(requests.Load()) != test.roundTrips {
+			t.Errorf("%s: got %d round trips; want %d", name, requests.Load(), test.roundTrips)
 		}
 	}
 }
@@ -107,12 +106,12 @@ func TestSet_does_not_overwrite_content_that_it_could_not_keep(t *testing.T) {
 	reader := newStore(t, newClient(t, server), Options{NearCacheBytes: noNearCache})
 	ref := save(t, reader, Entry{ID: "a", Value: 1})[0]
 	client := newClient(t, server)
-	client.AddHook(hook{before: func(cmds []redis.Cmder) error {
+	client.AddHook(beforeRequests(func(cmds []redis.Cmder) error {
 		if strings.Contains(fmt.Sprint(cmds), configName(reader.space, ref.Key())) {
 			return errLoading
 		}
 		return nil
-	}})
+	}))
 	wantError(t, "set", errorOf(newStore(t, client, quiet()).Set(t.Context(), Entry{ID: "a", Value: 2})), ErrUnavailable)
 	must(t, errorOf(reader.Get(t.Context(), ref.Key())))
 }

@@ -8,22 +8,20 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 // fakeMaster accepts all commands, except for writes of other keys than the usual one of the probes.
 type fakeMaster struct {
-	*setHook
 	usualKey  string
 	rejection error // may be nil
 }
 
-func (m fakeMaster) ProcessHook(redis.ProcessHook) redis.ProcessHook {
-	return func(_ context.Context, cmd redis.Cmder) error {
-		if cmd.Name() == "set" && cmd.Args()[1] != m.usualKey {
-			return m.rejection
-		}
-		return nil
+func (m fakeMaster) reply(_ context.Context, cmd redis.Cmder, _ redis.ProcessHook) error {
+	if cmd.Name() == "set" && cmd.Args()[1] != m.usualKey {
+		return m.rejection
 	}
+	return nil
 }
 
 // clusterWithSickMaster returns the client of a Cluster in which a master rejects writes. It has only the slot of {b}.
@@ -40,7 +38,7 @@ func clusterWithSickMaster(t *testing.T, reply replyError) (*redis.ClusterClient
 		if strings.HasSuffix(sick[0].Addr, node.Options().Addr) { // go-redis drops a loopback host
 			master.rejection = reply
 		}
-		node.AddHook(master)
+		node.AddHook(redistest.OnCommand(master.reply))
 	})
 	return client, o
 }

@@ -13,22 +13,17 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
 // rejectingMaster counts the writes, and rejects the commands that it has an error for.
-type rejectingMaster struct {
-	*setHook
-	errs   map[string]error
-	writes *atomic.Int64
-}
-
-func (m rejectingMaster) ProcessHook(redis.ProcessHook) redis.ProcessHook {
-	return func(_ context.Context, cmd redis.Cmder) error {
+func rejectingMaster(errs map[string]error, writes *atomic.Int64) redistest.OnCommand {
+	return func(_ context.Context, cmd redis.Cmder, _ redis.ProcessHook) error {
 		if cmd.Name() == "set" {
-			m.writes.Add(1)
+			writes.Add(1)
 		}
-		return m.errs[cmd.Name()]
+		return errs[cmd.Name()]
 	}
 }
 
@@ -47,7 +42,7 @@ func TestProbe_of_a_Cluster_writes_again_only_if_it_has_found_no_failure_yet(t *
 		client := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil }})
 		t.Cleanup(func() { _ = client.Close() })
 		var writes atomic.Int64
-		client.OnNewNode(func(node *redis.Client) { node.AddHook(rejectingMaster{errs: test.errs, writes: &writes}) })
+		client.OnNewNode(func(node *redis.Client) { node.AddHook(rejectingMaster(test.errs, &writes)) })
 
 		p := newTestProber(t, client, testOptions(t))
 		p.status = func() Status { return Status{Reason: rediserr.ReasonTimeout} }

@@ -13,6 +13,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -123,31 +124,11 @@ func silentServer(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// setHook fails each SET with err, unless that is nil, and counts those that are not probes.
-type setHook struct {
-	err     error
-	traffic atomic.Int64
-}
-
-func (*setHook) DialHook(next redis.DialHook) redis.DialHook { return next }
-func (*setHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return next
-}
-
-func (c *setHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		if cmd.Name() != "set" {
-			return next(ctx, cmd)
-		}
-		if !IsProbe(ctx) {
-			c.traffic.Add(1)
-		}
-		if c.err != nil {
-			cmd.SetErr(c.err)
-			return c.err
-		}
-		return next(ctx, cmd)
+func denySet(ctx context.Context, cmd redis.Cmder, send redis.ProcessHook) error {
+	if cmd.Name() == "set" {
+		return errSetDenied
 	}
+	return send(ctx, cmd)
 }
 
 var errSetDenied = replyError("NOPERM this user has no permissions to run the 'set' command")
@@ -156,7 +137,7 @@ func TestProbe_uses_PING_if_it_could_never_write(t *testing.T) {
 	t.Parallel()
 	p := newTestProber(t, newClient(t, redis.Options{Addr: mini.Start(t).Addr()}), testOptions(t))
 	p.own = redisdial.Separate(p.monitored, setProbeOptions)
-	p.own.AddHook(&setHook{err: errSetDenied})
+	p.own.AddHook(redistest.OnCommand(denySet))
 	p.wantSuccess()
 }
 
@@ -165,7 +146,7 @@ func TestProbe_fails_if_it_may_no_longer_write(t *testing.T) {
 	t.Parallel()
 	p := newTestProber(t, newClient(t, redis.Options{Addr: mini.Start(t).Addr()}), testOptions(t))
 	p.wantSuccess()
-	p.own.AddHook(&setHook{err: errSetDenied})
+	p.own.AddHook(redistest.OnCommand(denySet))
 	p.wantReason(rediserr.ReasonDenied)
 }
 
@@ -173,18 +154,23 @@ func TestProbe_fails_if_it_may_no_longer_write(t *testing.T) {
 func TestProbe_through_the_monitored_client_does_not_count_as_traffic(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, redis.Options{Addr: mini.Start(t).Addr(), MaxRetries: -1})
-	var seen setHook
-	client.AddHook(&seen)
+	var traffic atomic.Int64
+	client.AddHook(redistest.OnCommand(func(ctx context.Context, cmd redis.Cmder, send redis.ProcessHook) error {
+		if cmd.Name() == "set" && !IsProbe(ctx) {
+			traffic.Add(1)
+		}
+		return send(ctx, cmd)
+	}))
 	p := newTestProber(t, struct{ *redis.Client }{client}, testOptions(t)) // a client of an unknown type
 	p.wantSuccess()
-	if seen.traffic.Load() != 0 {
-		t.Errorf("got %d commands of traffic; want none", seen.traffic.Load())
+	if traffic.Load() != 0 {
+		t.Errorf("got %d commands of traffic; want none", traffic.Load())
 	}
 }
 
 // tunnel is a hook that dials another address, as a host may do.
 type tunnel struct {
-	setHook
+	redis.Hook
 	addr string
 }
 
@@ -198,7 +184,7 @@ func TestProbe_uses_the_hosts_client(t *testing.T) {
 	t.Parallel()
 	server := mini.Start(t)
 	client := newClient(t, redis.Options{Addr: silentServer(t), MaxRetries: -1})
-	client.AddHook(&tunnel{addr: server.Addr()})
+	client.AddHook(&tunnel{Hook: redistest.PassOn, addr: server.Addr()})
 	o := testOptions(t)
 	o.Host = true
 	p := newTestProber(t, client, o)

@@ -25,6 +25,11 @@ func (h Hook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessP
 	return func(ctx context.Context, cmds []redis.Cmder) error { return h(ctx, cmds, next) }
 }
 
+// PassOn is a hook that changes nothing. Embed it in a hook that only dials.
+var PassOn Hook = func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+	return send(ctx, cmds)
+}
+
 // OnPipeline returns a hook that calls h only for pipelines and transactions.
 func OnPipeline(h Hook) redis.Hook { return pipelinesOnly{h} }
 
