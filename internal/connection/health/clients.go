@@ -31,8 +31,7 @@ type clients struct {
 	traffic   *connector // opens connections for the monitored client in the background
 
 	own         redis.UniversalClient // the client that only probes use; nil until the next probe creates it
-	ownSince    time.Time             // when createOwn was last called
-	triesURL    bool                  // createOwn has to start from the nodes in the URL
+	ownSince    time.Time             // when choose last created a client
 	spare       *connector            // connects the spare client; nil unless probes time out
 	spareResult *result               // the spare's last result when the current probe started; may be nil
 }
@@ -49,7 +48,8 @@ func (c *clients) choose(ctx context.Context) (context.Context, redis.UniversalC
 		c.spareResult = c.spare.last.Load()
 	}
 	if c.own == nil && !c.external {
-		c.createOwn()
+		c.own = redisdial.Separate(c.monitored, setProbeOptions)
+		c.ownSince = time.Now()
 	}
 	if c.own != nil {
 		return ctx, c.own
@@ -60,16 +60,6 @@ func (c *clients) choose(ctx context.Context) (context.Context, redis.UniversalC
 		return ctx, single.WithTimeout(probeTimeout)
 	}
 	return ctx, c.monitored
-}
-
-// createOwn creates the probes' client. While all masters of a Cluster time out, every second client starts from the URL,
-// whose DNS name may lead to new nodes. The monitored client finds these only after a timeout for each old node.
-func (c *clients) createOwn() {
-	separate := redisdial.Separate
-	if c.triesURL {
-		separate = redisdial.SeparateFromURL
-	}
-	c.own, c.ownSince, c.triesURL = separate(c.monitored, setProbeOptions), time.Now(), !c.triesURL
 }
 
 // prepareNext prepares the clients for the next probe, after a probe with the result r. lastFailure is the reason in
@@ -91,9 +81,6 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	}
 
 	reason := rediserr.ReasonOf(r.err)
-	if r.usable || reason != rediserr.ReasonTimeout {
-		c.triesURL = false
-	}
 	// A server that is no Cluster node any more causes a permanent error, which does not count as an outage.
 	isWrongServer := rediserr.IsReply(r.err) && rediserr.Classify(context.Background(), r.err) == rediserr.Permanent
 	if (!r.usable || isWrongServer) && c.needsNewClient(reason) {

@@ -3,8 +3,6 @@ package health
 import (
 	"context"
 	"io"
-	"net"
-	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -84,36 +82,5 @@ func TestProbes_leave_a_former_node_whose_address_responds_with_errors(t *testin
 		old.SetError(reply)
 		p.ownSince = p.ownSince.Add(-maxAgeWhileRejected)
 		testinfra.Eventually(t, "a probe reaches the new node after "+reply, func() bool { return p.probe(t.Context()).err == nil })
-	}
-}
-
-func TestProbes_try_the_URL_in_turn_only_while_all_known_masters_time_out(t *testing.T) {
-	t.Parallel()
-	const url, master = "url:6379", "master:6379"
-	slots := []redis.ClusterSlot{{End: 16383, Nodes: []redis.ClusterNode{{Addr: master}}}}
-	client := redis.NewClusterClient(&redis.ClusterOptions{
-		Addrs:        []string{url},
-		ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil },
-		Dialer:       func(context.Context, string, string) (net.Conn, error) { return nil, io.EOF },
-	})
-	c := newClients(client, testOptions(t))
-	t.Cleanup(func() { _, _ = c.close(), client.Close() })
-
-	for i, probe := range []struct {
-		wantSeed string
-		result   result
-	}{
-		{master, result{usable: true, err: timesOut.err}},
-		{master, timesOut}, // the connections may only have been stale
-		{master, timesOut},
-		{url, timesOut},
-		{master, result{err: io.EOF}},
-		{master, succeeds},
-	} {
-		_, own := c.choose(t.Context())
-		if got := own.(*redis.ClusterClient).Options().Addrs; !slices.Equal(got, []string{probe.wantSeed}) {
-			t.Fatalf("probe %d starts from %v; want %s", i, got, probe.wantSeed)
-		}
-		c.prepareNext(probe.result, rediserr.ReasonNone)
 	}
 }

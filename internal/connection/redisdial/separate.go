@@ -17,15 +17,6 @@ import (
 // On a Cluster, the new client starts from the masters that client knows now, because the nodes in the URL may be gone. It
 // learns of later changes only while it is used. So replace it after a failure, or use PerServer.
 func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.UniversalClient {
-	return separate(client, change, seedsOf)
-}
-
-// SeparateFromURL is like Separate, but on a Cluster the new client starts from the configured addresses.
-func SeparateFromURL(client redis.UniversalClient, change func(*redis.Options)) redis.UniversalClient {
-	return separate(client, change, configuredAddrs)
-}
-
-func separate(client redis.UniversalClient, change func(*redis.Options), seeds func(*redis.ClusterClient) []string) redis.UniversalClient {
 	switch client := client.(type) {
 	case *redis.Client:
 		o := separateOptions(*client.Options())
@@ -34,7 +25,7 @@ func separate(client redis.UniversalClient, change func(*redis.Options), seeds f
 	case *redis.ClusterClient:
 		cluster := *client.Options()
 		cluster.MaxRedirects = none
-		cluster.Addrs = seeds(client)
+		cluster.Addrs = seedsOf(client)
 		newNodeClient := cluster.NewClient
 		cluster.NewClient = func(node *redis.Options) *redis.Client {
 			o := separateOptions(*node)
@@ -70,16 +61,12 @@ func seedsOf(client *redis.ClusterClient) (addrs []string) {
 	for key := range seedKeys {
 		master, err := client.MasterForKey(ctx, strconv.Itoa(key))
 		if err != nil {
-			return configuredAddrs(client)
+			return slices.Clone(client.Options().Addrs)
 		}
 		addrs = append(addrs, master.Options().Addr)
 	}
 	slices.Sort(addrs)
 	return slices.Compact(addrs)
-}
-
-func configuredAddrs(client *redis.ClusterClient) []string {
-	return slices.Clone(client.Options().Addrs)
 }
 
 // none is the value that disables a go-redis option. 0 would select the option's default.
