@@ -324,6 +324,20 @@ func TestThrottling_sends_no_optional_heartbeat_while_updates_are_rejected(t *te
 	})
 }
 
+func TestThrottling_of_other_activities_does_not_stop_optional_requests(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.schedule(5, On, workflow.ActivityOptions{ScheduleToStartTimeout: time.Minute, StartToCloseTimeout: 30 * time.Second})
+		s.runUntil(3 * time.Second)
+		s.fail(errThrottled, results)
+		s.schedule(10, Off, workflow.ActivityOptions{})
+		s.want(26*time.Second, updates, 2*5, 2*5) // each reads the options first
+		s.want(26*time.Second, heartbeats, 5, 5)
+		s.want(62*time.Second, failures, 5, 5)
+		s.fail(nil, results)
+	})
+}
+
 func TestThrottling_asks_earlier_for_more_time(t *testing.T) {
 	t.Parallel()
 	simulate(t, 59*time.Second, func(_ *testing.T, s *simulation) {

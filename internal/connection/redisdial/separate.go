@@ -55,6 +55,9 @@ const seedKeys = 16
 
 // seedsOf returns the addresses of some masters in a client's slot map, or the configured addresses if it has no slot map
 // yet. It does not wait for Redis, as ForEachMaster would.
+//
+// If all of these masters hang, a new client finds their replacements only after the given client has. The configured
+// addresses could be quicker then, but they may also lead to another Cluster than the given client uses.
 func seedsOf(client *redis.ClusterClient) (addrs []string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // so that a client without a slot map does not load one

@@ -20,11 +20,12 @@ type namespace struct {
 	logger *slog.Logger
 	queues sync.Map // has a *taskQueue for the name of each task queue that is polled for activities
 
-	throttled    throttling.Period
-	overloadedAt atomic.Pointer[time.Time] // see isOverloaded; may be nil
-	waitedAt     atomic.Pointer[time.Time] // when noteWaiter was last called, or nil
-	warnedOf     atomic.Int64              // the start of the last period with waiters, in Unix nanoseconds
-	warnings     rate.Sometimes
+	throttled        throttling.Period
+	overloadedAt     atomic.Pointer[time.Time] // see isOverloaded; may be nil
+	updateRejectedAt atomic.Pointer[time.Time] // see rejectsUpdates; may be nil
+	waitedAt         atomic.Pointer[time.Time] // when noteWaiter was last called, or nil
+	warnedOf         atomic.Int64              // the start of the last period with waiters, in Unix nanoseconds
+	warnings         rate.Sometimes
 
 	// These apply only while the namespace is throttled.
 	requeueing               chan struct{}
@@ -43,7 +44,7 @@ const (
 	// optionalHeartbeatsPerSecond is enough for minWaiterLimit waiters, so these notice a cancellation as quickly as usual.
 	// The heartbeats of hundreds would crowd out all other requests.
 	optionalHeartbeatsPerSecond = 1
-	// maxSkippedHeartbeats lets the other waiters notice a cancellation within 100 s, unless the namespace is overloaded.
+	// maxSkippedHeartbeats lets the other waiters notice a cancellation within 100 s, unless updates are being rejected.
 	maxSkippedHeartbeats = 3
 	// After an outage, waiters resume at the higher of these rates, and at the lower one while the namespace is overloaded.
 	// Each sends a heartbeat and soon a result. All of these at the same moment would crowd out the requests for more
@@ -74,13 +75,13 @@ func (n *namespace) isThrottled() bool {
 
 // isOverloaded reports whether the rate limit has just rejected an update, a heartbeat or a result. These have the two highest
 // ranks, and attempts time out without them.
-func (n *namespace) isOverloaded() bool {
-	if n == nil {
-		return false
-	}
-	at := n.overloadedAt.Load()
-	return at != nil && time.Since(*at) < recently
-}
+func (n *namespace) isOverloaded() bool { return n != nil && isRecent(n.overloadedAt.Load()) }
+
+// rejectsUpdates reports whether the rate limit has just rejected an update. Each optional request may then cost a waiter
+// its time. Unlike isOverloaded, this does not last for as long as running activities keep a namespace at its limit.
+func (n *namespace) rejectsUpdates() bool { return n != nil && isRecent(n.updateRejectedAt.Load()) }
+
+func isRecent(at *time.Time) bool { return at != nil && time.Since(*at) < recently }
 
 // requeueTurns returns the channel that limits concurrent requeues. The requeues of a throttled namespace are slow, and
 // must not delay those of other namespaces.
@@ -91,19 +92,17 @@ func (n *namespace) requeueTurns() chan struct{} {
 	return requeueing
 }
 
-// allowOptionalRequeue reports whether an attempt that could keep waiting in the worker may be requeued now. A
-// requeue and the next attempt take about seven requests, each of which may cost another waiter its update.
+// allowOptionalRequeue reports whether an attempt that could keep waiting in the worker may be requeued now.
 func (n *namespace) allowOptionalRequeue() bool {
-	if n.isOverloaded() {
+	if n.rejectsUpdates() {
 		return false
 	}
 	return !n.isThrottled() || n.optionalRequeues.Allow()
 }
 
-// allowOptionalHeartbeat implements Clock.AllowOptionalHeartbeat. Heartbeats rank above the requests for more time, so none is
-// allowed while those are rejected.
+// allowOptionalHeartbeat implements Clock.AllowOptionalHeartbeat.
 func (n *namespace) allowOptionalHeartbeat(skipped int) bool {
-	if n.isOverloaded() {
+	if n.rejectsUpdates() {
 		return false
 	}
 	return !n.isThrottled() || skipped >= maxSkippedHeartbeats || n.optionalHeartbeats.Allow()
@@ -121,8 +120,11 @@ func (n *namespace) allowResume() bool {
 // such as lists of workflows, have limits of their own.
 func (n *namespace) noteThrottled(request any) {
 	switch request.(type) {
-	case *workflowservice.UpdateActivityOptionsRequest, *workflowservice.UpdateActivityExecutionOptionsRequest,
-		*workflowservice.RecordActivityTaskHeartbeatRequest, *workflowservice.RespondActivityTaskCompletedRequest:
+	case *workflowservice.UpdateActivityOptionsRequest, *workflowservice.UpdateActivityExecutionOptionsRequest:
+		n.updateRejectedAt.Store(new(time.Now()))
+		n.overloadedAt.Store(new(time.Now()))
+		n.throttled.NoteThrottled()
+	case *workflowservice.RecordActivityTaskHeartbeatRequest, *workflowservice.RespondActivityTaskCompletedRequest:
 		n.overloadedAt.Store(new(time.Now()))
 		n.throttled.NoteThrottled()
 	case *workflowservice.PollActivityTaskQueueRequest, *workflowservice.PollWorkflowTaskQueueRequest,
