@@ -29,7 +29,8 @@ type fakeSentinel struct {
 	master atomic.Pointer[miniredis.Miniredis]
 	leads  atomic.Bool // a failover of the master that it reports
 	asked  atomic.Int64
-	known  [][]string // the reply to SENTINEL SENTINELS
+	known  [][]string   // the reply to SENTINEL SENTINELS
+	listed atomic.Int64 // how often it has sent that reply
 }
 
 // answer serves the command SENTINEL.
@@ -41,6 +42,7 @@ func (s *fakeSentinel) answer(peer *server.Peer, _ string, args []string) {
 		for _, other := range s.known {
 			peer.WriteStrings(other)
 		}
+		s.listed.Add(1)
 	case "master":
 		flags := "master"
 		if s.leads.Load() {
@@ -165,6 +167,23 @@ func TestSentinel_with_two_addresses_has_one_vote(t *testing.T) {
 	d.sentinels[1].master.Store(d.new)
 	d.sentinels[2].master.Store(d.new)
 	d.await("the master that two of three sentinels report", func() bool { return d.who(client) == "new" })
+}
+
+// A DNS name may lead to another sentinel now. With the peers of the previous one, that sentinel would vote twice.
+func TestClient_asks_a_sentinel_for_its_peers_again_when_its_reply_changes(t *testing.T) {
+	t.Parallel()
+	d := newDeployment(t)
+	s, start := d.sentinels[0], time.Now()
+	d.who(d.clientOf(s))
+	d.awaitQuestions(s)
+	s.master.Store(d.new)
+	d.awaitQuestions(s)
+
+	got := s.listed.Load()
+	periodic := int64(time.Since(start) / discoverEvery) // 0, except on a very slow machine
+	if got < 2 || got > 2+periodic {
+		t.Errorf("got %d queries for the peers; want one at the start, and one after the change", got)
+	}
 }
 
 func TestMajority_counts_each_sentinel_once_with_its_newest_reply(t *testing.T) {
