@@ -163,6 +163,7 @@ func TestOverview_reports_a_gap_after_a_restart_with_another_last_entry(t *testi
 // narrowLink is a hook that answers pipelines itself, for use with synctest.
 type narrowLink struct {
 	perEntry   time.Duration
+	entryBytes int
 	maxEntries int   // a larger pipeline times out
 	trips      []int // the size of each pipeline
 }
@@ -172,6 +173,11 @@ func (l *narrowLink) answer(_ context.Context, cmds []redis.Cmder, _ redis.Proce
 	<-time.After(time.Duration(len(cmds)) * l.perEntry)
 	if len(cmds) > l.maxEntries {
 		return context.DeadlineExceeded
+	}
+	for _, cmd := range cmds {
+		if read, isRead := cmd.(*redis.StringSliceCmd); isRead {
+			read.SetVal([]string{strings.Repeat("x", l.entryBytes)})
+		}
 	}
 	return nil
 }
@@ -184,6 +190,7 @@ func TestOverview_verifies_as_many_logs_in_a_round_trip_as_its_link_allows(t *te
 		want        []int
 	}{
 		"a fast link":                {link: narrowLink{maxEntries: 5000}, logs: 3000, calls: 1, want: []int{50, 100, 200, 400, 800, 1000, 450}},
+		"large entries":              {link: narrowLink{maxEntries: 5000, entryBytes: 2000}, logs: 350, calls: 1, want: []int{50, 100, 100, 100}},
 		"a narrow link":              {link: narrowLink{maxEntries: 75, perEntry: 40 * time.Millisecond}, logs: 150, calls: 1, want: []int{50, 50, 50}},
 		"only short bursts are fast": {link: narrowLink{maxEntries: 50}, logs: 150, calls: 3, want: []int{50, 100, 50, 50, 50, 50, 100}},
 	} {
