@@ -51,7 +51,7 @@ func wantRetryable(t *testing.T, err error, errType string) {
 	}
 }
 
-func TestActivity(t *testing.T) {
+func TestActivityReadsItsConfigOrFailsWithTheCause(t *testing.T) {
 	t.Parallel()
 
 	t.Run("reads the config of its reference", func(t *testing.T) {

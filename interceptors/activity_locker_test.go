@@ -98,7 +98,7 @@ func (r *rankRecorder) Acquire(ctx context.Context, resource string, options ...
 	return r.LockManager.Acquire(ctx, resource, options...)
 }
 
-func TestActivityMakesWayUnlessItHoldsALockOrIsOverdue(t *testing.T) {
+func TestWaiterKeepsItsTurnOnlyIfItHoldsAnotherLockOrIsOverdue(t *testing.T) {
 	t.Parallel()
 	for isOverdue, want := range map[bool][]bool{false: {false, true}, true: {true, true}} {
 		locks := &rankRecorder{LockManager: locksOn(t, miniredis.RunT(t))}

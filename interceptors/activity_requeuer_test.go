@@ -58,7 +58,7 @@ func TestAttemptsOnAStoppedWorkerDoNotCount(t *testing.T) {
 	}
 }
 
-func TestRetryDelayGrowsToFiveTimesTheOption(t *testing.T) {
+func TestRequeueDelayGrowsToFiveTimesRetryDelay(t *testing.T) {
 	t.Parallel()
 	w := &workerInterceptor{options: Options{RetryDelay: time.Second}}
 	for attempt, mean := range map[int32]time.Duration{1: time.Second, 3: 3 * time.Second, 100: 5 * time.Second} {

@@ -237,7 +237,7 @@ func TestRetry_is_not_requeued_early_into_a_schedule_to_start_timeout(t *testing
 	}
 }
 
-func TestAttempt_in_which_Redis_hung_fails_when_the_monitors_know_of_that(t *testing.T) {
+func TestAttempt_delays_its_failure_until_the_health_monitor_notices_that_Redis_hangs(t *testing.T) {
 	t.Parallel()
 	const sec = time.Second
 	for name, test := range map[string]struct {

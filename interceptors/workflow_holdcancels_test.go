@@ -57,7 +57,7 @@ func TestCompensationsOfAFanOutCostLinearTime(t *testing.T) {
 	}
 }
 
-func TestAHeaderCoversAllCancellationsOfTheLastMinute(t *testing.T) {
+func TestActivityHeaderCoversTheLastMinuteOfCancellationsInItsHold(t *testing.T) {
 	t.Parallel()
 	var ofHold cancellations
 	var all []cancellation

@@ -64,7 +64,7 @@ func TestLease_outlives_the_connections_of_its_pool(t *testing.T) {
 }
 
 // A hook may send commands elsewhere than the client's options say.
-func TestLease_is_not_lost_to_what_a_connection_without_the_hooks_finds(t *testing.T) {
+func TestLease_survives_a_failed_renewal_if_a_client_hook_routes_commands_to_another_server(t *testing.T) {
 	t.Parallel()
 	servers := startMasters(t, 2)
 	client, routedTo := dial(t, servers[0].Addr()), dial(t, servers[1].Addr())

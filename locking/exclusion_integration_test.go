@@ -32,7 +32,7 @@ func stress(t *testing.T, set faultySet, fault masterFault) {
 }
 
 // Promise: Two leases of a resource are never valid at the same time
-func TestLock_has_one_holder_while_its_master(t *testing.T) {
+func TestLock_has_one_holder_during_faults_of_its_only_master(t *testing.T) {
 	t.Parallel()
 	for name, fault := range harmlessFaults {
 		t.Run(name, func(t *testing.T) {

@@ -62,7 +62,7 @@ func TestHoldOutlivesItsProcess(t *testing.T) {
 	})
 }
 
-func TestHoldOfAnEndedClaimTakesNothing(t *testing.T) {
+func TestHoldThatIsGrantedAfterItsReleaseKeepsNoLock(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
 		m := open()
 		for name, kind := range map[string]Option{"lock": aLock, "limit": WithPlaces(1)} {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLeftovers_of_a_master_are_bounded(t *testing.T) {
+func TestPending_releases_for_an_unavailable_master_are_bounded(t *testing.T) {
 	t.Parallel()
 	o := leftovers{background: newBackground(), ids: make(map[any]bool)}
 	isBack, released := make(chan struct{}), 0

@@ -38,7 +38,7 @@ func (r *testRepeats) sentIn(period time.Duration) (keys []string) {
 	return keys
 }
 
-func TestRepeats_send_a_bounded_number_of_releases_once_more(t *testing.T) {
+func TestReleases_are_repeated_once_after_20_s_up_to_a_maximum_number(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRepeats(t.Context())
@@ -54,7 +54,7 @@ func TestRepeats_send_a_bounded_number_of_releases_once_more(t *testing.T) {
 	})
 }
 
-func TestRepeats_outlast_the_outage_of_one_server(t *testing.T) {
+func TestRepeated_release_is_retried_until_its_server_is_back(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestRepeats(t.Context())
@@ -73,7 +73,7 @@ func TestRepeats_outlast_the_outage_of_one_server(t *testing.T) {
 	})
 }
 
-func TestRepeats_end_with_the_manager(t *testing.T) {
+func TestRepeated_releases_stop_when_the_Manager_closes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		b := newBackground()

@@ -40,7 +40,7 @@ func (c *crowdedMasters) wait(ctx context.Context, w waiter, atMost time.Duratio
 	return c.masters.wait(ctx, w, atMost)
 }
 
-func TestWaiter_sleeps_only_among_more_than_ten_processes(t *testing.T) {
+func TestWaiter_stops_blocking_on_Redis_if_more_than_ten_processes_wait(t *testing.T) {
 	const requests = 20
 	t.Parallel()
 	for name, test := range map[string]struct{ processes, blocks int }{

@@ -39,7 +39,7 @@ func TestWaiterList_finds_the_oldest_waiters_and_counts_all(t *testing.T) {
 	})
 }
 
-func TestFullRedis_makes_no_process_rely_on_others(t *testing.T) {
+func TestProcess_does_not_leave_waiting_or_hold_cleanup_to_others_while_Redis_is_full(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 1)
 	m := s.open(t, longLeases)

@@ -59,7 +59,7 @@ func TestStream_renews_its_own_score_but_replaces_none_of_a_workflow(t *testing.
 	expect(t, log.client.ZRange(t.Context(), log.space.Active(), 0, -1).Val(), []string{"long", "stream", "meanwhile"})
 }
 
-func TestStream_is_where_older_subscribers_look_even_with_a_short_retention(t *testing.T) {
+func TestStream_is_in_the_active_index_for_older_releases_even_with_a_short_retention(t *testing.T) {
 	t.Parallel()
 	log := newOverviewTest(t).hub.log
 	log.retention = 5 * time.Minute

@@ -2,7 +2,7 @@ package notifier
 
 import "testing"
 
-func TestProgress_is_text(t *testing.T) {
+func TestProgressOf_turns_progress_JSON_into_text_and_counts(t *testing.T) {
 	t.Parallel()
 	for data, want := range map[string]Progress{
 		`{"done":1,"of":5}`:                       {Text: "1 of 5", Done: 1, Total: 5},

@@ -236,7 +236,7 @@ func TestSource_reports_a_termination_unless_Temporal_has_started_a_later_run(t 
 	}
 }
 
-func TestRunOrder_lets_a_sighting_correct_only_guesses_about_runs_of_Temporal(t *testing.T) {
+func TestRunOrder_lets_a_status_from_outside_the_log_decide_only_if_the_order_is_uncertain(t *testing.T) {
 	t.Parallel()
 	const signaled = "5f0c1d52-8a3e-4b7f-9c21-6d4e8f0a1b3c" // no worker has taken it
 	first, second := inRun(1, status("w", "", 0, StatusRunning)), inRun(2, status("w", "", 0, StatusRunning))

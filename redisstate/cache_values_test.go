@@ -61,7 +61,7 @@ func TestCache_gives_each_caller_of_a_shared_load_its_own_state(t *testing.T) {
 	}
 }
 
-func TestCache_warns_once_of_a_field_that_hits_lack(t *testing.T) {
+func TestCache_warns_once_about_a_field_that_JSON_encoding_drops(t *testing.T) {
 	t.Parallel()
 	type user struct {
 		Password string `json:"-"`

@@ -18,7 +18,7 @@ import (
 
 var noKey = EncryptionKey{ID: "none"}
 
-func TestKeyRing_writes_plain_text_while_none_comes_first(t *testing.T) {
+func TestKeyRing_does_not_encrypt_if_its_first_entry_is_the_word_none(t *testing.T) {
 	t.Parallel()
 	r := newRawRedis(t)
 	key := testKey("none") // a real key may have this id too

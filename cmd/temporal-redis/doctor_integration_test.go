@@ -126,7 +126,7 @@ func TestDoctor_tries_each_feature_and_leaves_nothing(t *testing.T) {
 }
 
 // The user may call every command, but not on the keys of one family. Only real work shows that.
-func TestDoctor_finds_what_only_fails_for_real(t *testing.T) {
+func TestDoctor_finds_missing_key_permissions_by_trying_each_feature(t *testing.T) {
 	t.Parallel()
 	patterns := map[string][]string{
 		"config": {"~*:config:*", "~*:index:*"}, "lock": {"~*:lock*", "~*:fence:*", "~*:limit*", "~*:hold:*"}, "event": {"~*:events:*", "~*:active"},

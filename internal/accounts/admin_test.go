@@ -9,7 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts/limitheader"
 )
 
-func TestLine_drains_by_its_estimates_or_else_by_its_longest_wait(t *testing.T) {
+func TestAccount_status_estimates_when_its_waiting_requests_will_have_been_sent(t *testing.T) {
 	t.Parallel()
 	for u, want := range map[limitheader.Unit]time.Duration{input: 14 * time.Second, output: 40 * time.Second} {
 		s := state{Lines: map[string]head{"worker": {Age: 40 - latePenaltySeconds, Cost: cost{requests: 1, input: 100}, Length: 8}, "another": {Age: 30}}}

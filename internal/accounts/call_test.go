@@ -65,7 +65,7 @@ func TestRejection_with_an_empty_bucket_pauses_all_workers_and_requests_restart_
 	}
 }
 
-func TestRejection_is_the_requests_own_until_three_in_a_row_name_a_long_wait(t *testing.T) {
+func TestAccount_pauses_only_after_three_429s_in_a_row_with_a_long_RetryAfter(t *testing.T) {
 	for rejected, want := range map[int]time.Duration{1: 0, 2: 0, 3: 30 * time.Second} {
 		t.Run(fmt.Sprint(rejected), func(t *testing.T) {
 			inScene(t, func(s *scene) {
@@ -219,7 +219,7 @@ func TestBody_that_stalls_ends_with_its_context(t *testing.T) {
 	})
 }
 
-func TestDenial_that_a_wait_may_have_caused_can_be_retried(t *testing.T) {
+func TestAuth_error_after_a_long_wait_is_retryable_if_the_credential_may_have_expired(t *testing.T) {
 	const bearer, signed, wasRejected = "Bearer token", "AWS4-HMAC-SHA256 Credential=AKID/x", "body of 429"
 	for name, c := range map[string]struct {
 		authorization string
@@ -325,7 +325,7 @@ func TestBudget_of_one_end_user_or_tag_does_not_stop_the_account(t *testing.T) {
 	}
 }
 
-func TestWording_of_a_message_is_no_lack_of_credit(t *testing.T) {
+func TestQuota_words_in_an_error_message_do_not_mean_that_credit_is_exhausted(t *testing.T) {
 	t.Parallel()
 	const body = `{"error":{"code":429,"message":"insufficient_quota PerDay","status":"RESOURCE_EXHAUSTED","details":[` +
 		`{"violations":[{"quotaId":"RequestsPerMinute"}]},{"retryDelay":"36s"}]}}`
@@ -335,7 +335,7 @@ func TestWording_of_a_message_is_no_lack_of_credit(t *testing.T) {
 	}
 }
 
-func TestMaxTokens_counts_until_the_remainder_shows_otherwise(t *testing.T) {
+func TestMax_tokens_is_charged_until_the_remaining_tokens_header_shows_that_it_is_free(t *testing.T) {
 	for name, c := range map[string]struct {
 		replies []reply
 		want    limitheader.Unit
@@ -363,7 +363,7 @@ func TestMaxTokens_counts_until_the_remainder_shows_otherwise(t *testing.T) {
 	}
 }
 
-func TestCounting_tokens_uses_none(t *testing.T) {
+func TestRequest_to_count_tokens_is_not_charged_against_the_token_limit(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.script(tokens(10_000))
 		s.call(s.a, "first", 10)

@@ -69,7 +69,7 @@ func receiveReportedLimit(s *state, status, remaining int) {
 	correction{answer: a, grant: &grant{after: s.clone(), at: a.arrived}, cost: cost{requests: 1}, maxWait: time.Minute}.apply(s)
 }
 
-func TestRejections_that_report_room_set_a_rate_unless_they_are_503s(t *testing.T) {
+func TestRepeated_429s_but_not_503s_set_a_rate_although_headers_report_remaining_quota(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int]bool{429: true, 503: false} {
 		s := newState(key{})

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestRequest_moves_back_earlier_after_a_call_was_cut_off(t *testing.T) {
+func TestRequest_yields_its_turn_if_its_deadline_is_shorter_than_a_call_that_timed_out(t *testing.T) {
 	inScene(t, func(s *scene) {
 		hanging := s.transport
 		hanging.Base = roundTripper(func(r *http.Request) (*http.Response, error) {

@@ -19,7 +19,7 @@ import (
 )
 
 // Most tests run in a bubble of testing/synctest, where minutes take no real time. There, memoryStore stands in for
-// Redis. TestScript_does_what_the_state_does shows that memoryStore and account.lua agree.
+// Redis. TestLua_script_matches_the_Go_model_of_an_account shows that memoryStore and account.lua agree.
 
 // memoryStore implements store in memory. Each operation takes a millisecond.
 type memoryStore struct {

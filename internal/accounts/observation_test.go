@@ -175,7 +175,7 @@ func drawReply(t *rapid.T) reply {
 }
 
 // Promise: Whatever the headers say, the transport sends another request
-func TestNoHeaders_stop_an_account_for_longer_than_MaxWait(t *testing.T) {
+func TestAccount_sends_again_within_MaxWait_whatever_the_headers_say(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(draw *rapid.T) {
 		replies := rapid.SliceOfN(rapid.Custom(drawReply), 1, 4).Draw(draw, "replies")

@@ -59,7 +59,7 @@ func TestLarge_fleet_notices_within_2_s_that_its_limit_has_opened(t *testing.T) 
 	})
 }
 
-func TestBrief_outage_does_not_release_the_unlisted_workers(t *testing.T) {
+func TestBrief_Redis_outage_causes_no_burst_of_requests_from_a_large_fleet(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.backlog()
 		before := len(s.arrivals())

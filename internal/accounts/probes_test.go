@@ -45,7 +45,7 @@ func TestRemaining_count_without_a_limit_holds_up_no_other_path(t *testing.T) {
 	}
 }
 
-func TestRemaining_count_without_a_limit_that_all_paths_share_is_probed_by_few(t *testing.T) {
+func TestShared_limit_with_only_a_remaining_header_causes_few_429s_across_paths(t *testing.T) {
 	inScene(t, func(s *scene) {
 		rejections := s.withoutSizes(1000*time.Second, map[string]int{"": 3}, func(string) string { return "" })
 		for i := range 50 {

@@ -20,7 +20,7 @@ func (c contendedStore) swap(ctx context.Context, k key, next state) (bool, snap
 	return c.store.swap(ctx, k, next)
 }
 
-func TestPause_is_written_without_a_backoff(t *testing.T) {
+func TestAccount_pause_is_stored_as_soon_as_write_conflicts_end(t *testing.T) {
 	inScene(t, func(s *scene) {
 		const contention = 3 * time.Second
 		p := newProcess(s, contendedStore{s.redis, time.Now().Add(contention)})
@@ -70,7 +70,7 @@ func TestReplica_ignores_only_a_reply_that_another_has_overtaken(t *testing.T) {
 	}
 }
 
-func TestWorker_whose_merge_loses_its_swaps_lets_Redis_decide_again(t *testing.T) {
+func TestWorker_uses_Redis_again_after_an_outage_despite_write_conflicts(t *testing.T) {
 	inScene(t, func(s *scene) {
 		p := newProcess(s, contendedStore{s.redis, time.Now().Add(3 * time.Second)})
 		s.redis.setFault(refuses)

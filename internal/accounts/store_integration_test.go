@@ -94,7 +94,7 @@ func rounded(s state) string {
 	})
 }
 
-func TestScript_does_what_the_state_does(t *testing.T) {
+func TestLua_script_matches_the_Go_model_of_an_account(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, store redisStore) {
 		ctx := t.Context()
 		rapid.Check(t, func(t *rapid.T) {
@@ -317,7 +317,7 @@ func TestAdmin_lists_finds_and_resumes_a_paused_account(t *testing.T) {
 	})
 }
 
-func TestUsersOfTheManual_may_share_list_and_resume(t *testing.T) {
+func TestDocumented_ACL_users_can_share_list_and_resume_accounts(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/acl.md")
 	must(t, err)

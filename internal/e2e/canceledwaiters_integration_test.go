@@ -20,7 +20,7 @@ import (
 )
 
 // Promise: The code of an activity that was canceled or terminated during a wait of a second or more does not start
-func TestCodeOfAnUnwantedActivityDoesNotStart(t *testing.T) {
+func TestActivityCanceledOrTerminatedWhileWaitingDoesNotStart(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ terminates, pluginOnWorker bool }{
 		"canceled":   {},

@@ -20,7 +20,7 @@ import (
 )
 
 // A load balancer ends all open TLS connections while an activity holds a lock and the only permit of its task queue.
-func TestTheEndOfAllConnectionsIsNoOutage(t *testing.T) {
+func TestDroppingAllRedisConnectionsCausesNoOutageAndLosesNoLock(t *testing.T) {
 	t.Parallel()
 	const lockTTL = 6 * time.Second
 	for name, kill := range map[string]func(*faultproxy.Proxy){

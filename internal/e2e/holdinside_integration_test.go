@@ -166,7 +166,7 @@ func (i *lockingInbound) ExecuteWorkflow(ctx workflow.Context, in *interceptor.E
 	return result, err
 }
 
-func TestHoldOfAProgramsInterceptor(t *testing.T) {
+func TestWorkflowInterceptorCanWrapAWorkflowInAHold(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Shared(t).URL())

@@ -136,7 +136,7 @@ func fanOutRows() map[string]script.Script {
 	}
 }
 
-// Real workers of each version have recorded these histories, in TestHoldsOf*AndThisVersion.
+// Real workers of each version have recorded these histories, in the tests of holdupgrade*_test.go.
 func TestRecordedProgramsReplay(t *testing.T) {
 	t.Parallel()
 	const withPlugin = true

@@ -95,7 +95,7 @@ func (s *setup) startSaga(ctx context.Context, t *testing.T, o sdkworker.Options
 }
 
 // Promise: A new activity inside RunLocked waits for the canceled ones
-func TestRefundWaitsForItsCharge(t *testing.T) {
+func TestCompensationInAHoldWaitsForTheCanceledActivity(t *testing.T) {
 	t.Parallel()
 	limit := holding{Permits: 1}
 	for name, test := range map[string]struct {
@@ -129,7 +129,7 @@ func isRefund(a *pendingActivity) bool {
 	return a.GetActivityType().GetName() == "refund" && isStarted(a)
 }
 
-func TestRefundThatWaitsTakesNoSlotAndCanBeCanceled(t *testing.T) {
+func TestWaitingCompensationTakesNoSlotAndCanBeCanceled(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Shared(t).URL())

@@ -22,7 +22,7 @@ import (
 )
 
 // The refund has one attempt, and timeouts that are far shorter than its wait.
-func TestRefundWaitsUntilAMinuteAfterTheCancellation(t *testing.T) {
+func TestCompensationWaitsAtMostAMinuteForTheCanceledActivity(t *testing.T) {
 	t.Parallel()
 	short := attempts(1)
 	short.StartToCloseTimeout, short.HeartbeatTimeout = 15*time.Second, 10*time.Second
@@ -53,7 +53,7 @@ func TestRefundWaitsUntilAMinuteAfterTheCancellation(t *testing.T) {
 	}
 }
 
-func TestRefundThatCannotBeExtendedStartsInItsLastAttempt(t *testing.T) {
+func TestCompensationWhoseTimeoutCannotBeExtendedStartsInItsLastAttempt(t *testing.T) {
 	t.Parallel()
 	const timeout = 10 * time.Second
 	for name, test := range map[string]struct {

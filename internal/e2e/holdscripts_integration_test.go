@@ -197,7 +197,7 @@ func (s *setup) compareRandomFunctions(ctx context.Context, t *testing.T, jobs *
 }
 
 // Promise: The function of a hold sees what it would see without the hold
-func TestRandomFunctionsEndAsWithoutAHold(t *testing.T) {
+func TestRandomWorkflowCodeHasTheSameOutcomeWithAndWithoutAHold(t *testing.T) {
 	t.Parallel()
 	s := newSetup(t, redistest.Shared(t).URL())
 	jobs := &jobMonitor{t: t}

@@ -10,7 +10,7 @@ import (
 )
 
 // The releases from 0.8.0 on have the rules of this version.
-func TestHoldsOfLaterReleasesAndThisVersion(t *testing.T) {
+func TestHoldsAreCompatibleWithReleasesSince080(t *testing.T) {
 	t.Parallel()
 	for version := range testinfra.Releases {
 		if !testinfra.IsAtLeast(version, "0.8.0") {

@@ -60,7 +60,7 @@ func (s *setup) payAll(ctx context.Context, t *testing.T, n int, of func(i int) 
 	}
 }
 
-func TestNamedLocksKeepCustomersApartAndNoOthers(t *testing.T) {
+func TestWithLockSerializesOneNameAndRunsDifferentNamesConcurrently(t *testing.T) {
 	t.Parallel()
 	const workers, customers, payments = 2, 10, 50
 	ctx := testContext(t)

@@ -18,7 +18,7 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-func TestWorkerWithTheKeysOfAnotherNamespace(t *testing.T) {
+func TestWorkerWithTheWrongTemporalNamespaceLeavesRedisWorkToOthers(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	server, log, s := redistest.Shared(t), new(telemetrytest.Log), newPlainSetup(t)

@@ -47,7 +47,7 @@ func (r *replacingErrors) ExecuteActivity(ctx context.Context, in *interceptor.E
 
 var withReplacedErrors = sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{new(replacingErrors)}}
 
-func TestReplacedErrorKeepsTheDelayOfARequeue(t *testing.T) {
+func TestRequeueKeepsItsDelayIfAnInterceptorReplacesTheError(t *testing.T) {
 	t.Parallel()
 	ctx, s := testContext(t), newCuttable(t, requeueingAfter(brief))
 	requeues := countRequests[*workflowservice.RespondActivityTaskFailedRequest](t, s.setup)
@@ -61,7 +61,7 @@ func TestReplacedErrorKeepsTheDelayOfARequeue(t *testing.T) {
 	must(t, run.Get(ctx, nil))
 }
 
-func TestReplacedErrorLetsTheRetryWait(t *testing.T) {
+func TestRetryWaitsForRedisIfAnInterceptorReplacesTheError(t *testing.T) {
 	t.Parallel()
 	ctx, s := testContext(t), newCuttable(t)
 	s.serve(t, withReplacedErrors, cacheAndLockUses(ctx, t, s.setup)["Commit"].code)
@@ -72,7 +72,7 @@ func TestReplacedErrorLetsTheRetryWait(t *testing.T) {
 	must(t, run.Get(ctx, nil))
 }
 
-func TestReplacedErrorEndsAHoldThatWasLost(t *testing.T) {
+func TestLostHoldFailsWithLeaseLostIfAnInterceptorReplacesTheError(t *testing.T) {
 	t.Parallel()
 	ctx, server := testContext(t), redistest.Start(t)
 	s, admin := newSetup(t, server.URL()), server.Client(t)
@@ -125,7 +125,7 @@ func TestOwnActivityGetsMoreTimeWhileRedisHangs(t *testing.T) {
 	}
 }
 
-func TestCallInLineGetsMoreTimeAndHeartbeatsOnlyIfItNeedsThem(t *testing.T) {
+func TestQueuedRedisCallExtendsTheTimeoutAndHeartbeatsOnlyIfNeeded(t *testing.T) {
 	t.Parallel()
 	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL())
 	heartbeats := countRequests[*workflowservice.RecordActivityTaskHeartbeatRequest](t, s)

@@ -101,7 +101,7 @@ func TestLargePayloadsSurviveAnOutage(t *testing.T) {
 	}
 }
 
-func TestLargeStartsOfAClientWithoutRedis(t *testing.T) {
+func TestWorkflowStartInAnOutageWaitsOnlyIfItsArgumentDoesNotFitIntoHistory(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newCuttable(t, withExternalPayloads)

@@ -15,7 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-func TestTheManualsMovesKeepTheDataThroughACrash(t *testing.T) {
+func TestDocumentedMovesToANewRedisKeepTheDataAfterARestart(t *testing.T) {
 	t.Parallel()
 	for way, move := range map[string]func(context.Context, *testing.T, *redistest.Server) *redistest.Server{
 		"failover": moveByFailover, "backup": moveByBackup,

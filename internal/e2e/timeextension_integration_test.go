@@ -266,7 +266,7 @@ func TestWaitLeavesOtherWorkersTheirDeadline(t *testing.T) {
 }
 
 // An activity that completes by its token has its start-to-close time from the start of its code.
-func TestWaitIsAddedBeforeAResultIsPending(t *testing.T) {
+func TestAsyncActivityGetsItsWaitAddedToStartToClose(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newCuttable(t)

@@ -193,7 +193,7 @@ func TestWaitOnAWorkerWhoseClientLacksThePlugin(t *testing.T) {
 }
 
 // Redis hangs when the code has ended and its lock is released. That takes longer than the code has left.
-func TestWaitForAReleaseLosesNoResult(t *testing.T) {
+func TestResultIsKeptIfRedisHangsDuringTheLockRelease(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newCuttable(t)
@@ -232,7 +232,7 @@ func TestWaitOutlastsAReportThatFails(t *testing.T) {
 }
 
 // Temporal applies a rate when it dispatches a task, which was before the wait.
-func TestWaitEndsAtTheWorkersRate(t *testing.T) {
+func TestActivitiesResumeAfterAnOutageAtTaskQueueActivitiesPerSecond(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newCuttable(t)
@@ -308,8 +308,8 @@ func TestWaitThatIsResetKeepsTheAttemptLimit(t *testing.T) {
 	code.wantRuns(ctx, t, run, 2)
 }
 
-// TestWaitOfAThousand logs what docs/contributing/measurements.md says of the cost of waits. Run it alone for that.
-func TestWaitOfAThousand(t *testing.T) {
+// TestAThousandActivitiesWaitThroughAnOutageAndRunOnce logs what docs/contributing/measurements.md says of the cost of waits. Run it alone for that.
+func TestAThousandActivitiesWaitThroughAnOutageAndRunOnce(t *testing.T) {
 	const n = 1000
 	const measured = 80 * time.Second // with one round of requeues
 	ctx := testContext(t)

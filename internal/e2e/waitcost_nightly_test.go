@@ -11,7 +11,7 @@ import (
 )
 
 // The figures are those of "Temporal's rate limit" in docs/scaling.md.
-func TestRequestsOfAWaiter(t *testing.T) {
+func TestWaitingActivitySendsTemporalTheDocumentedNumberOfRequests(t *testing.T) {
 	t.Parallel()
 	const waiters, earlyRequeues = 30, 6
 	for name, test := range map[string]struct {

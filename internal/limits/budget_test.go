@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestBudget_forgets_the_unsent_tokens_that_it_has_earned_back(t *testing.T) {
+func TestBudget_drops_unreported_spending_that_has_since_been_refilled(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	b := budget{rate: 60}

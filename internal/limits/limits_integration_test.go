@@ -191,7 +191,7 @@ func TestView_misses_no_pause_at_the_first_use_of_a_name(t *testing.T) {
 	})
 }
 
-func TestTimes_are_stored_apart_and_the_latest_wins(t *testing.T) {
+func TestLimit_waits_for_the_longest_of_its_backoff_token_debt_and_pause(t *testing.T) {
 	onEachDeployment(t, func(f fleet) {
 		a, b := f.view(), f.view()
 		a.Backoff(queue, 5*time.Minute)
@@ -214,7 +214,7 @@ func TestTimes_are_stored_apart_and_the_latest_wins(t *testing.T) {
 	})
 }
 
-func TestBad_numbers_stop_a_limit_for_an_hour_at_most(t *testing.T) {
+func TestHuge_Spend_or_Backoff_blocks_a_limit_for_at_most_an_hour(t *testing.T) {
 	onEachDeployment(t, func(f fleet) {
 		for range 2 {
 			v := f.view()

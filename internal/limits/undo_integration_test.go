@@ -54,7 +54,7 @@ func TestDebt_is_tokens_so_a_new_rate_applies_to_it(t *testing.T) {
 	})
 }
 
-func TestDebt_of_version_0_5_0_holds_and_needs_a_budget(t *testing.T) {
+func TestToken_debt_stored_by_0_5_0_applies_only_to_a_limit_with_a_token_budget(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, redistest.Shared(t).Client(t))
 	f.must(f.client.Set(f.Context(), f.space.LimitBudget(queue.Name), time.Now().Add(10*time.Minute).UnixMicro(), time.Hour).Err())
@@ -110,7 +110,7 @@ func TestResume_keeps_overrides_and_Clear_reaches_the_worker_that_backed_off(t *
 	})
 }
 
-func TestTemporary_change_returns_to_the_standing_one(t *testing.T) {
+func TestExpired_override_falls_back_to_the_previous_override(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, redistest.Shared(t).Client(t))
 	v, briefly := f.view(), Change{By: "sam", For: time.Second}
@@ -141,7 +141,7 @@ func TestList_reads_a_report_of_version_0_5_0(t *testing.T) {
 	}
 }
 
-func TestCensus_lowers_the_highest_permit_until_the_overrides_change(t *testing.T) {
+func TestPermit_search_range_shrinks_after_a_raised_limit_is_reset(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, redistest.Shared(t).Client(t))
 	v := f.view()

@@ -91,7 +91,7 @@ func TestCompare_alternates_and_counts_operations(t *testing.T) {
 	}
 }
 
-func TestOutcomes(t *testing.T) {
+func TestOutcomes_are_ratios_of_latency_or_throughput(t *testing.T) {
 	t.Parallel()
 	rounds := []Round{{Ours: []time.Duration{1000, 2000, 9000}, Theirs: []time.Duration{4000, 4000, 4000}}}
 	for name, c := range map[string]struct {

@@ -35,7 +35,7 @@ func TestRate_expires_in_a_quiet_time_but_not_in_its_own_intervals(t *testing.T)
 	}
 }
 
-func TestCeiling_ends_with_an_outage_that_began_with_requests_in_flight(t *testing.T) {
+func TestRate_recovers_after_a_provider_outage_that_began_with_requests_in_flight(t *testing.T) {
 	t.Parallel()
 	th := throttle{Rate: 40, Round: round{Rejected: 1}}
 	th.Advance(Request{11, 0.1}, Request{11, 0.1})
@@ -48,7 +48,7 @@ func TestCeiling_ends_with_an_outage_that_began_with_requests_in_flight(t *testi
 	}
 }
 
-func TestRejections_of_requests_that_Redis_has_not_granted_hide_no_successes(t *testing.T) {
+func TestThrottle_counts_later_successes_after_more_rejections_than_granted_requests(t *testing.T) {
 	t.Parallel()
 	th := throttle{Rate: 40, Round: round{Rejected: 50}}
 	th.Advance(Request{5, 2}, Request{5, 2})
@@ -67,7 +67,7 @@ func TestLow_rate_rises_before_its_round_is_full(t *testing.T) {
 	}
 }
 
-func TestRound_close_to_the_tolerance_does_not_last_for_good(t *testing.T) {
+func TestRate_rises_after_a_long_period_with_rejections_near_the_tolerance(t *testing.T) {
 	t.Parallel()
 	for _, last := range []Request{{35, 35}, {80, 2}} {
 		rate := last.Number / last.At

@@ -2,7 +2,7 @@ package reason
 
 import "testing"
 
-func TestCause_leaves_out_what_surrounds_it(t *testing.T) {
+func TestCause_extracts_the_message_from_HTTP_and_Temporal_errors(t *testing.T) {
 	t.Parallel()
 	const activityError = "activity error (type: Ask, scheduledEventID: 5, startedEventID: 6, identity: 7@host@): "
 	for text, want := range map[string]string{

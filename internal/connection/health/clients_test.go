@@ -241,7 +241,7 @@ func TestMonitor_rarely_connects_to_a_master_that_rejects_writes(t *testing.T) {
 	}
 }
 
-func TestClients_take_over_only_an_idle_spare_that_has_reached_more_masters(t *testing.T) {
+func TestProbes_switch_to_the_spare_client_only_if_it_reaches_more_masters(t *testing.T) {
 	t.Parallel()
 	oneMasterHangs := result{usable: true, err: timesOut.err}
 	for ofSpare, isBetter := range map[result]bool{succeeds: true, oneMasterHangs: false} {

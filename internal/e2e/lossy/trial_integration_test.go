@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 	leak.Main(m)
 }
 
-func TestHistories_keep_the_promises(t *testing.T) {
+func TestCaches_counters_locks_and_events_stay_correct_when_replies_are_lost(t *testing.T) {
 	for name, workload := range map[string]func(*trial){
 		"cache":                 readsSeeAllCommits,
 		"counters":              incrementsCountOnce,

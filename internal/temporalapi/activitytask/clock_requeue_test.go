@@ -95,7 +95,7 @@ func TestWaker_does_not_take_a_closed_client_for_a_closed_workflow(t *testing.T)
 	}
 }
 
-func TestWaker_leaves_half_of_schedule_to_start(t *testing.T) {
+func TestRequeue_delay_is_shortened_for_a_schedule_to_start_timeout(t *testing.T) {
 	t.Parallel()
 	const sec, minute = time.Second, time.Minute
 	for name, test := range map[string]struct {

@@ -251,7 +251,7 @@ func TestRequestsForTimeEndWhenTheClientIsClosed(t *testing.T) {
 }
 
 // A worker that dies sends no more requests, and the server has to notice that.
-func TestClock_asks_for_little_at_a_time(t *testing.T) {
+func TestClock_extends_the_timeout_in_small_steps_so_that_a_dead_worker_is_noticed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, _, server := begin(t, options{startToClose: 10 * time.Second})
@@ -293,7 +293,7 @@ func TestClock_keeps_the_configured_timeout_if_the_server_rejects_updates(t *tes
 	}
 }
 
-func TestClock_uses_the_successor_of_an_unimplemented_request(t *testing.T) {
+func TestClock_falls_back_to_UpdateActivityExecutionOptions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx, server := begin(t, options{startToClose: time.Minute})
@@ -306,7 +306,7 @@ func TestClock_uses_the_successor_of_an_unimplemented_request(t *testing.T) {
 	})
 }
 
-func TestWithoutUnits_undoes_lengthen_and_nothing_else(t *testing.T) {
+func TestWithoutUnits_recovers_the_configured_timeout_from_an_extended_one(t *testing.T) {
 	t.Parallel()
 	for _, own := range []time.Duration{time.Millisecond, 1234 * time.Millisecond, 5 * time.Minute, 1000 * time.Hour} {
 		for _, more := range []time.Duration{0, time.Nanosecond, time.Second, 24 * time.Hour} {

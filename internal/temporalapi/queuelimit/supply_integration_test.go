@@ -76,7 +76,7 @@ func TestWaiters_and_the_backlog_share_the_permits(t *testing.T) {
 	}
 }
 
-func TestWaiters_but_one_are_paced_by_the_token_budget_like_polls(t *testing.T) {
+func TestToken_budget_paces_all_waiters_except_the_first(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 10, redistest.Shared(t))
 	f.base.TokensPerMinute = 60
@@ -103,7 +103,7 @@ func TestWaiters_but_one_are_paced_by_the_token_budget_like_polls(t *testing.T) 
 	}
 }
 
-func TestOnly_a_task_that_goes_before_waiters_is_woken_at_the_exact_end_of_a_debt(t *testing.T) {
+func TestPool_wakes_at_the_end_of_a_token_debt_only_for_a_task_that_outranks_the_waiters(t *testing.T) {
 	t.Parallel()
 	longAgo, soon := time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
 	waiter := func(priority int, arrived time.Time) queuelimit.Task {

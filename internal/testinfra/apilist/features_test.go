@@ -46,7 +46,7 @@ func featuresAfter(t *testing.T, old, replacement string) []string {
 	return features("m", []*types.Package{last})
 }
 
-func TestChange_loses_a_line_if_it_can_break_a_program(t *testing.T) {
+func TestAPIList_detects_breaking_changes_and_allows_compatible_ones(t *testing.T) {
 	t.Parallel()
 	released := featuresAfter(t, "", "")
 	for _, c := range []struct {

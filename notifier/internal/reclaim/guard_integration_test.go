@@ -64,7 +64,7 @@ func TestPublisher_does_not_flood_an_evicting_Redis_that_has_just_filled(t *test
 	}
 }
 
-func TestPublisher_does_not_wait_for_a_real_cache(t *testing.T) {
+func TestPublisher_does_not_hold_back_events_if_Redis_has_already_reached_maxmemory(t *testing.T) {
 	t.Parallel()
 	c, p := justFilled(t)
 	master := p.guard.Monitor.Master("")

@@ -209,7 +209,7 @@ func TestReclaim_prefers_old_logs_if_it_cannot_compare_all(t *testing.T) {
 	}
 }
 
-func TestReclaim_waits_for_subscribers_rather_than_giving_up_more(t *testing.T) {
+func TestReclaim_deletes_no_log_before_subscribers_have_had_time_to_read_it(t *testing.T) {
 	t.Parallel()
 	c := newCrowded(t, "noeviction", 2)
 	running, ended := c.leave(notifier.PublisherOptions{}, 10, notifier.StatusRunning), c.leave(notifier.PublisherOptions{}, 80, notifier.StatusSuccess)
@@ -242,7 +242,7 @@ func TestReclaim_touches_only_its_own_events(t *testing.T) {
 	}
 }
 
-func TestReclaim_spares_a_small_share_of_a_cache(t *testing.T) {
+func TestReclaim_packs_but_keeps_logs_that_use_little_of_an_evicting_Redis(t *testing.T) {
 	t.Parallel()
 	for logs, want := range map[int][]string{20: {"packed"}, 65: {"deleted", "packed"}} {
 		c := newCrowded(t, "volatile-lru", 12)

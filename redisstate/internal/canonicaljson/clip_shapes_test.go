@@ -34,7 +34,7 @@ type selfDecoding[T any] struct{ Value T }
 
 func (*selfDecoding[T]) UnmarshalJSON([]byte) error { return nil }
 
-func TestClip_reaches_each_slice_that_it_may_change_without_a_second_value(t *testing.T) {
+func TestClip_trims_the_capacity_of_nested_slices_without_decoding_again(t *testing.T) {
 	t.Parallel()
 	type lists struct {
 		First, Second []int
@@ -75,7 +75,7 @@ func TestClip_reaches_each_slice_that_it_may_change_without_a_second_value(t *te
 	}
 }
 
-func TestClip_does_not_write_to_what_only_the_second_value_refers_to(t *testing.T) {
+func TestClip_leaves_a_global_slice_alone_that_only_a_second_decoding_returns(t *testing.T) {
 	t.Parallel()
 	own, global := roomy(1), roomy(1)
 	Clip(&selfDecoding[*[]int]{Value: &own}, true, func(v any) error {

@@ -112,7 +112,7 @@ func TestMessages_keep_the_defaults_of_their_reader(t *testing.T) {
 	}
 }
 
-func TestMessages_are_not_read_again_for_a_word(t *testing.T) {
+func TestRestoreNulls_skips_JSON_that_has_null_only_inside_a_string(t *testing.T) {
 	t.Parallel()
 	var m openapi.Swagger
 	restoreNulls([]byte(`{"host":"nullable"}`), &m)
@@ -133,7 +133,7 @@ func TestHasNull_ignores_strings(t *testing.T) {
 	}
 }
 
-func TestMessages_inside_a_value_are_only_read(t *testing.T) {
+func TestMarshal_and_Lost_do_not_modify_nested_protobuf_messages(t *testing.T) {
 	t.Parallel()
 	type Timeout struct{ durationpb.Duration }
 	type step struct {

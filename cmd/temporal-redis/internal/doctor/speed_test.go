@@ -7,7 +7,7 @@ import (
 )
 
 // The times are from development servers on a busy machine.
-func TestDoctor_advises_the_setting_only_if_steps_keep_the_pace_of_the_queues(t *testing.T) {
+func TestDoctor_advises_transferProcessorMaxPollRPS_only_if_that_limit_slows_activities(t *testing.T) {
 	t.Parallel()
 	const advice = "set history.transferProcessorMaxPollRPS"
 	for name, test := range map[string]struct {

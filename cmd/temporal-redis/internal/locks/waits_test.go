@@ -39,7 +39,7 @@ func (s oneWorkflowTask) DescribeWorkflowExecution(
 	return response, nil
 }
 
-func TestFamily_runs_code_if_any_of_its_workflows_does(t *testing.T) {
+func TestHolder_counts_as_working_if_it_or_a_child_has_a_workflow_task(t *testing.T) {
 	t.Parallel()
 	for working, want := range map[string]bool{"parent": true, "first": true, "last": true, "unrelated": false} {
 		parent := runState{runsCode: working == "parent", children: []string{"first", "last"}}
