@@ -16,8 +16,9 @@ type reporter struct {
 	*call
 	progress *notifier.PacedPublisher // publishes the events of the user's code; nil if the host has no publisher
 
-	mu   sync.Mutex
-	last notifier.Event
+	mu       sync.Mutex
+	last     notifier.Event
+	hasEnded bool // publishLast has been called
 }
 
 // progressEvery is the shortest interval between two progress events of an attempt.
@@ -50,12 +51,34 @@ func (r *reporter) publish(ctx context.Context, s notifier.Status, reason string
 // publishEvent adds the ids of the workflow and the attempt to ev, and publishes it unless it repeats the previous
 // event. The caller sets Status, Reason and Wait.
 func (r *reporter) publishEvent(ctx context.Context, ev notifier.Event) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.publishLocked(ctx, ev)
+}
+
+// publishLast publishes the status with which the attempt ends.
+func (r *reporter) publishLast(ctx context.Context, s notifier.Status, reason string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.hasEnded = true
+	r.publishLocked(ctx, notifier.Event{Status: s, Reason: reason})
+}
+
+// publishRunningIfPaused publishes RUNNING if the attempt is shown as PAUSED, and has not ended.
+func (r *reporter) publishRunningIfPaused(ctx context.Context) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.last.Status == notifier.StatusPaused && !r.hasEnded {
+		r.publishLocked(ctx, notifier.Event{Status: notifier.StatusRunning})
+	}
+}
+
+// publishLocked is publishEvent for a caller that holds mu.
+func (r *reporter) publishLocked(ctx context.Context, ev notifier.Event) {
 	run := r.info.WorkflowExecution
 	if r.policy.Status != On || run.ID == "" {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	if addsNothing(ev, r.last) {
 		return
 	}

@@ -2,6 +2,7 @@ package interceptors
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"go.temporal.io/sdk/interceptor"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
+	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -114,6 +116,54 @@ func TestFailedByOutage_waits_for_the_probes_after_a_denial(t *testing.T) {
 			a.worker.plugin, a.res.Health = wiring.Resolve(m), m
 			if got := (storeWaiter{waiter: a.waiter}).failedByOutage(t.Context(), redisstate.ErrDenied); got != deniesUser {
 				t.Errorf("got an outage: %t; want %t", got, deniesUser)
+			}
+		})
+	}
+}
+
+// outageUntil is the health of a Redis that is unavailable until this time.
+type outageUntil time.Time
+
+func (o outageUntil) Available() bool        { return time.Now().After(time.Time(o)) }
+func (outageUntil) Changed() <-chan struct{} { return nil }
+
+func TestStatus_is_not_PAUSED_after_a_store_call_has_given_up(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		outages int
+		next    func(context.Context, *attempt) // what the code does after its calls
+		want    string
+	}{
+		"the code continues": {outages: 2, want: "[PAUSED RUNNING PAUSED RUNNING]", next: func(context.Context, *attempt) {}},
+		"it waits for a provider": {outages: 1, want: "[PAUSED WAITING]", next: func(ctx context.Context, a *attempt) {
+			a.status.publish(ctx, notifier.StatusWaiting, reasonProvider)
+		}},
+		"it returns the error": {outages: 1, want: "[PAUSED]", next: func(ctx context.Context, a *attempt) {
+			_ = a.finish(ctx, redisstate.ErrUnavailable)
+		}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a, host := attemptOf(t, Options{}), new(recordingHost)
+			a.leave = func() {}
+			a.sdk, a.res.Publisher = new(heartbeatCounter), host
+			a.info.WorkflowExecution.ID, a.policy.Status, a.codeStarted = "order", On, true
+			for range test.outages {
+				a.res.Health = outageUntil(time.Now().Add(time.Minute))
+				for range 3 {
+					call, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+					storeWaiter{waiter: a.waiter, code: t.Context()}.wait(call, redisstate.ErrUnavailable)
+					cancel()
+				}
+				test.next(t.Context(), a)
+				<-time.After(time.Minute)
+				synctest.Wait()
+			}
+			var got []notifier.Status
+			for _, ev := range host.events {
+				got = append(got, ev.Status)
+			}
+			if fmt.Sprint(got) != test.want {
+				t.Errorf("%s: got %v; want %s", name, got, test.want)
 			}
 		})
 	}
