@@ -1,7 +1,7 @@
 // Package compozy implements Compozy's own interfaces for task configs, locks, notifications and
 // streams on top of this module, so that Compozy can replace each implementation in one line:
 //
-//	var configs services.ConfigStore = compozy.NewConfigStore(store, compozy.Options[task.Config]{})
+//	var configs services.ConfigStore = compozy.NewConfigStore(store, compozy.Options[task.Config]{TTL: cfg.Worker.ConfigStoreTTL})
 //	var locks cache.LockManager = compozy.NewLockManager[cache.Lock](manager, compozy.LockOptions{})
 //
 // # Promises
@@ -19,7 +19,7 @@
 // Acquire is canceled. [Lock.IsHeld] checks the clock, so it is correct even after the process was
 // suspended.
 //
-// Unlike in Compozy's stores, a config expires (see [redisstate.Options.TTL]) and has at most
+// Unlike in Compozy's Badger store, a config expires (see [Options.TTL]). A config has at most
 // [redisstate.Options.MaxConfigBytes], and ids are 1 to 1024 bytes of UTF-8. JSON with a duplicate
 // key is an error.
 //

@@ -196,7 +196,10 @@ func (h *harness) Events(ctx context.Context, workflowID string, last func(notif
 //	release := env.HoldLock("customer/acme")
 //	env.RegisterDelayedCallback(release, 10*time.Minute)
 //
-// It fails the test if it cannot acquire the lock within 10 s.
+// If the test stops Redis, call release after StartRedis. A release during an outage is retried in real time, which can
+// take hours of virtual time.
+//
+// HoldLock fails the test if it cannot acquire the lock within 10 s.
 func (h *harness) HoldLock(name string) (release func()) {
 	h.t.Helper()
 	return h.occupy(name, leasesOfALock)

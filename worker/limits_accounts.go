@@ -9,7 +9,8 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// maxListedAccounts is how many accounts Plugin.Limits lists at most. It lists the most recently used ones.
+// maxListedAccounts is how many accounts Plugin.Limits lists at most. It lists those that expire last, so idle
+// accounts with long windows can hide a busy one.
 const maxListedAccounts = 200
 
 // listAccounts returns a LimitStatus for each account at a model provider. If the Redis user's ACL denies access to the

@@ -19,7 +19,8 @@ type Limit struct {
 	// Concurrency is how many activities may run at the same time, from 1 to 10,000.
 	Concurrency int
 	// TokensPerMinute is the budget that activities.Spend charges. It refills continuously, with a burst of 10 s of
-	// tokens. No activity starts while the budget is overdrawn. Defaults to no budget.
+	// tokens. Tokens that are spent during an outage are charged together when it ends. No activity starts while the
+	// budget is overdrawn. Defaults to no budget.
 	TokensPerMinute int
 }
 

@@ -53,7 +53,8 @@ const (
 //
 // Call it first in the transaction, before reading the rows to change. A holder that lost its lease
 // can write until the next holder has called Guard. Guard locks the token's row until the
-// transaction ends, so the transactions of two holders run one after the other.
+// transaction ends, so the transactions of two holders run one after the other. Set PostgreSQL's
+// idle_in_transaction_session_timeout, or a holder that freezes or vanishes can block the others for hours.
 func Guard(ctx context.Context, tx pgx.Tx, lease Claimant) error {
 	if value := reflect.ValueOf(lease); !value.IsValid() || (value.Kind() == reflect.Pointer && value.IsNil()) {
 		return errNoLease // locking.FromContext returns a nil *Lease

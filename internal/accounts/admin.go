@@ -62,7 +62,7 @@ type Bucket struct {
 	ResetsAt  time.Time `json:"resets_at,omitzero"` // ResetsAt is set only for a fixed window.
 }
 
-// List returns the most recently used accounts, sorted by name. The argument most is the maximum number of accounts.
+// List returns the accounts that expire last, sorted by name. The argument most is the maximum number of accounts.
 // List changes nothing in Redis. Its errors wrap rediserr.ErrUnavailable or rediserr.ErrDenied.
 func (a *Admin) List(ctx context.Context, most int) ([]Status, error) {
 	now, err := a.client.Time(ctx).Result()
