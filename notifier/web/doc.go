@@ -9,7 +9,7 @@
 //
 //	GET /                   the web UI
 //	GET /workflows          the newest 500 workflows that run, and the newest 500 that have ended
-//	GET /workflow?id=ID     the current state of a workflow and its tasks
+//	GET /workflow?id=ID     the state of a workflow and its tasks, from their events in Redis alone
 //	GET /events?id=ID       its events in real time (Server-Sent Events)
 //	GET /rows               what the web UI shows, and then what changes (Server-Sent Events)
 //
