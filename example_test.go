@@ -108,8 +108,8 @@ func ExampleWithLock() {
 	}
 	runWorkflow(charge, func(ctx workflow.Context) error {
 		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
-		ctx = temporalredis.WithLock(ctx, "customer/acme")
-		return workflow.ExecuteActivity(ctx, charge).Get(ctx, nil)
+		locked := temporalredis.WithLock(ctx, "customer/acme")
+		return workflow.ExecuteActivity(locked, charge).Get(ctx, nil)
 	})
 	// Output: no other activity holds customer/acme
 }
@@ -130,11 +130,11 @@ func ExampleFence() {
 	}
 	runWorkflow(write, func(ctx workflow.Context) error {
 		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
-		ctx = temporalredis.WithLock(ctx, "customer/acme")
-		if err := workflow.ExecuteActivity(ctx, write).Get(ctx, nil); err != nil {
+		locked := temporalredis.WithLock(ctx, "customer/acme")
+		if err := workflow.ExecuteActivity(locked, write).Get(ctx, nil); err != nil {
 			return err
 		}
-		return workflow.ExecuteActivity(ctx, write).Get(ctx, nil)
+		return workflow.ExecuteActivity(locked, write).Get(ctx, nil)
 	})
 	// Output:
 	// the token has risen: true
@@ -181,8 +181,8 @@ func ExampleWithLimit() {
 	}
 	runWorkflow(export, func(ctx workflow.Context) error {
 		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
-		ctx = temporalredis.WithLimit(ctx, "exports/acme", 3)
-		return workflow.ExecuteActivity(ctx, export).Get(ctx, nil)
+		limited := temporalredis.WithLimit(ctx, "exports/acme", 3)
+		return workflow.ExecuteActivity(limited, export).Get(ctx, nil)
 	})
 	// Output: one of at most 3 exports of acme
 }
@@ -236,8 +236,8 @@ func ExampleWithConfig() {
 	}
 	runWorkflow(summarize, func(ctx workflow.Context, ref temporalredis.Ref) error {
 		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
-		ctx = temporalredis.WithConfig(ctx, ref) // history gets only the reference
-		return workflow.ExecuteActivity(ctx, summarize).Get(ctx, nil)
+		configured := temporalredis.WithConfig(ctx, ref) // history gets only the reference
+		return workflow.ExecuteActivity(configured, summarize).Get(ctx, nil)
 	}, temporalredis.Entry{ID: "prompt/summary", Value: "Summarize this."})
 	// Output: Summarize this.
 }
@@ -279,8 +279,8 @@ func ExampleWithTask() {
 	charge := func(context.Context) error { return nil }
 	events := runWorkflow(charge, func(ctx workflow.Context) error {
 		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
-		ctx = temporalredis.WithTask(ctx, "charge-1042")
-		return workflow.ExecuteActivity(ctx, charge).Get(ctx, nil)
+		named := temporalredis.WithTask(ctx, "charge-1042")
+		return workflow.ExecuteActivity(named, charge).Get(ctx, nil)
 	})
 	for _, event := range events {
 		if event.TaskID != "" && event.Final {

@@ -1,11 +1,11 @@
 // Package interceptors contains the steps that surround every workflow and activity of a worker with the plugin.
 // Package worker installs them. Workflow code declares what an activity needs:
 //
-//	ctx = interceptors.WithConfig(ctx, ref)             // only the ref enters history
-//	ctx = interceptors.WithLock(ctx, "customer/acme")   // one at a time with this name
-//	ctx = interceptors.WithLimit(ctx, "anthropic", 20)  // at most 20 at a time with this name
-//	ctx = interceptors.WithTask(ctx, "charge-card")     // the name in status events
-//	err := workflow.ExecuteActivity(ctx, "Charge").Get(ctx, nil)
+//	step := interceptors.WithConfig(ctx, ref)             // only the ref enters history
+//	step = interceptors.WithLock(step, "customer/acme")   // one at a time with this name
+//	step = interceptors.WithLimit(step, "anthropic", 20)  // at most 20 at a time with this name
+//	step = interceptors.WithTask(step, "charge-card")     // the name in status events
+//	err := workflow.ExecuteActivity(step, "Charge").Get(ctx, nil)
 //
 // A [Policy] for each activity type selects the steps, and [WithPolicy] overrides it for a call. A worker's key prefix
 // belongs to one Temporal namespace. An activity of another namespace is requeued if it needs Redis.

@@ -31,8 +31,8 @@ func ExamplePolicy_critical() {
 func ExampleWithLock() {
 	checkout := func(ctx workflow.Context, customer string) error {
 		ctx = workflow.WithStartToCloseTimeout(ctx, time.Minute)
-		ctx = interceptors.WithLock(ctx, "customer/"+customer)
-		return workflow.ExecuteActivity(ctx, "Charge", customer).Get(ctx, nil)
+		locked := interceptors.WithLock(ctx, "customer/"+customer)
+		return workflow.ExecuteActivity(locked, "Charge", customer).Get(ctx, nil)
 	}
 	_ = checkout // register it with a worker
 }

@@ -9,7 +9,7 @@ import (
 // WithLock makes the activities that are scheduled with the returned context run one at a time with all
 // others that name this lock, in any workflow and on any worker:
 //
-//	ctx = interceptors.WithLock(ctx, "customer/"+order.Customer)
+//	locked := interceptors.WithLock(ctx, "customer/"+order.Customer)
 //
 // It is the usual way to lock an activity. [Policy.Lock], Critical and the key functions of the options are for locks
 // that the worker chooses instead of the workflow.
@@ -33,7 +33,7 @@ func WithLock(ctx workflow.Context, name string) workflow.Context {
 
 // WithLimit lets at most n of the activities that name this limit run concurrently, across all workflows and workers:
 //
-//	ctx = interceptors.WithLimit(ctx, "anthropic", 20)
+//	limited := interceptors.WithLimit(ctx, "anthropic", 20)
 //
 // Each activity holds one of n permits, which is a lock in all other respects (see [WithLock]). An activity takes its
 // locks first, and holds no permit while it waits for a lock or another limit. Each call adds a limit, or replaces

@@ -29,10 +29,10 @@ type charge struct {
 
 func checkout(ctx workflow.Context, customer string, refs []temporalredis.Ref) error {
 	ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
-	ctx = temporalredis.WithLock(ctx, "customer/"+customer) // one at a time, over all orders
+	locked := temporalredis.WithLock(ctx, "customer/"+customer) // one at a time, over all orders
 	var results []workflow.Future
 	for i, ref := range refs {
-		task := temporalredis.WithTask(ctx, fmt.Sprintf("charge-%d", i+1))
+		task := temporalredis.WithTask(locked, fmt.Sprintf("charge-%d", i+1))
 		results = append(results, workflow.ExecuteActivity(temporalredis.WithConfig(task, ref), chargeCard))
 	}
 	for _, result := range results {
