@@ -9,6 +9,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/bridge/urgency"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -315,7 +316,12 @@ func (s *supplier) noteFailure(r *request) {
 	}
 	s.unsure = true
 	expected := r.canceled || errors.Is(r.err, locking.ErrNotAcquired) || errors.Is(r.err, locking.ErrUnavailable)
-	if !expected && !s.failing {
+	if expected {
+		return
+	}
+	// The alert TemporalRedisDenies needs this count, and package locking does not count the requests of queue limits.
+	s.res.Telemetry.Metrics.LockAcquire.WithLabelValues(telemetry.LockFailed).Inc()
+	if !s.failing {
 		s.failing = true
 		s.res.Telemetry.Log.Error("cannot acquire a permit, so the worker does not poll for activities", "task_queue", s.id.Name, "error", r.err)
 	}

@@ -8,7 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
+
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
@@ -136,4 +139,17 @@ func TestPool_wakes_at_the_end_of_a_token_debt_only_for_a_task_that_outranks_the
 			}
 		})
 	}
+}
+
+// The alert TemporalRedisDenies has no other sign of this fault, because the worker takes no task that it could requeue.
+func TestEach_denied_request_for_a_permit_is_counted(t *testing.T) {
+	t.Parallel()
+	master := redistest.Start(t)
+	f := newFleet(t, 1, redistest.Shared(t), master)
+	f.must(master.ControlClient(t).ACLSetUser(t.Context(), "default", "-@scripting").Err())
+	m := f.newPool(1)
+	go func() { _, _ = m.ReserveSlot(t.Context(), nil) }()
+
+	failed := m.metrics.LockAcquire.WithLabelValues(telemetry.LockFailed)
+	f.await("the metric counts two requests", func() bool { return testutil.ToFloat64(failed) >= 2 })
 }
