@@ -17,6 +17,18 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
+// serveStub serves Temporal's API until the test ends, and returns the address.
+func serveStub(t *testing.T, service workflowservice.WorkflowServiceServer) string {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	server := grpc.NewServer()
+	t.Cleanup(server.Stop)
+	workflowservice.RegisterWorkflowServiceServer(server, service)
+	go func() { _ = server.Serve(listener) }()
+	return listener.Addr().String()
+}
+
 // stub is a Temporal server that lists workers as servers after 1.29 do, one on each page.
 type stub struct {
 	workflowservice.UnimplementedWorkflowServiceServer
@@ -104,16 +116,8 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			listener, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			server := grpc.NewServer()
-			t.Cleanup(server.Stop)
-			workflowservice.RegisterWorkflowServiceServer(server, test.stub)
-			go func() { _ = server.Serve(listener) }()
 			env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
-			code, found := runDoctor(t, env, "--temporal", listener.Addr().String(), "--task-queue", "q")
+			code, found := runDoctor(t, env, "--temporal", serveStub(t, test.stub), "--task-queue", "q")
 			wantFinding(t, found, "temporal workers", test.how, test.text)
 			wantFinding(t, found, "temporal server", statusOK, "Temporal "+test.stub.version)
 			remedy := ""

@@ -1,15 +1,23 @@
 package main
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"io"
 	"net/http"
 	"strings"
 	"sync"
 	"testing"
+	"time"
+
+	"go.temporal.io/api/taskqueue/v1"
+	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 // startServe runs `serve` until the test ends, and returns its URL.
@@ -140,5 +148,53 @@ func TestServe_without_a_token_answers_only_to_known_host_names(t *testing.T) {
 	}
 	if status, text := get(t, url+"/healthz", func(r *http.Request) { r.Host = "probe" }); status != http.StatusOK {
 		t.Errorf("/healthz: got %d %s; want 200", status, text)
+	}
+}
+
+// growingQueues is a Temporal server whose backlogs grow, and whose queues have a poller without the limit.
+type growingQueues struct{ stub }
+
+func (growingQueues) DescribeTaskQueue(context.Context, *workflowservice.DescribeTaskQueueRequest) (*workflowservice.DescribeTaskQueueResponse, error) {
+	return &workflowservice.DescribeTaskQueueResponse{
+		Pollers: []*taskqueue.PollerInfo{{Identity: "old-worker", LastAccessTime: timestamppb.Now()}},
+		Stats:   &taskqueue.TaskQueueStats{ApproximateBacklogCount: 5000, TasksAddRate: 500, TasksDispatchRate: 10},
+	}, nil
+}
+
+// The web UI of serve knows as much about a backlog as the command limits, which is the control.
+func TestServe_shows_the_whole_backlog_that_Temporal_reports(t *testing.T) {
+	t.Parallel()
+	temporal := serveStub(t, growingQueues{})
+	o := newOnCall(t)
+	o.worker.Reporter().NotePoller("anthropic", "new-worker")
+	testinfra.Eventually(t, "limits warns of the old worker", func() bool {
+		return strings.Contains(o.run("limits --temporal "+temporal), "without the limit by old-worker")
+	})
+
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	url := startServe(t, o.env, "--temporal", temporal)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/rows?view=limits", http.NoBody)
+	must(t, err)
+	response, err := http.DefaultClient.Do(request)
+	must(t, err)
+	defer response.Body.Close()
+	var message struct {
+		Parts struct {
+			Row struct {
+				Waiting  int
+				Arrivals float64
+				Warnings []string
+			} `json:"limit queue:anthropic"`
+		}
+	}
+	row := &message.Parts.Row
+	for lines := bufio.NewScanner(response.Body); row.Waiting == 0 && lines.Scan(); {
+		if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
+			must(t, json.Unmarshal([]byte(data), &message))
+		}
+	}
+	if row.Arrivals != 500*60 || len(row.Warnings) != 1 {
+		t.Errorf("got %+v; want 30,000 arrivals a minute, and a warning about old-worker", *row)
 	}
 }
