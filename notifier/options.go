@@ -90,7 +90,8 @@ type SubscriberOptions struct {
 	// 1024.
 	Buffer int
 	// CheckEvery is how often a log is read if no message arrives, in case one was lost; at
-	// least 10 ms. Defaults to 2 s.
+	// least 10 ms. While the hub is busy with other reads, as with thousands of subscriptions, a log
+	// is read up to 30 times less often, on average. Defaults to 2 s.
 	CheckEvery time.Duration
 	// ProbeEvery is how often a PING is sent on the pub/sub connection, at least 50 ms. If nothing
 	// arrives for three times as long, the connection is replaced. Defaults to 1 s.
