@@ -18,7 +18,7 @@ type PacedPublisher struct {
 	every time.Duration
 
 	mu        sync.Mutex
-	intervals map[string]interval // by task key
+	intervals map[string]interval // by workflow id and task key
 	prunedAt  time.Time
 }
 
@@ -45,7 +45,7 @@ func Pace(next Publisher, every time.Duration) *PacedPublisher {
 func (p *PacedPublisher) Publish(ev Event) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	key := ev.TaskKey()
+	key := ev.WorkflowID + "\x00" + ev.TaskKey()
 	if ev.Kind != KindProgress {
 		p.passPending(key)
 		return p.next.Publish(ev)

@@ -110,3 +110,27 @@ func TestPace_keeps_progress_before_the_end_of_its_attempt_through_an_outage(t *
 		}
 	})
 }
+
+// Tasks of different workflows are paced separately, even if they have the same name.
+func TestPace_keeps_the_last_progress_of_each_workflow(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	p, h := openPublisher(t, client, PublisherOptions{}), openHub(t, client, SubscriberOptions{})
+	paced, ids := Pace(p, time.Hour), []string{"a", "b", "c"}
+	for _, done := range []string{"50", "100"} {
+		for _, id := range ids {
+			mustPublish(t, paced, Event{Kind: KindProgress, WorkflowID: id, TaskID: "upload", Data: json.RawMessage(done)})
+		}
+	}
+	paced.Flush()
+	mustFlush(t, p)
+	var got []string
+	for _, id := range ids {
+		events, err := h.Read(t.Context(), id, 0, 0)
+		must(t, err)
+		for _, ev := range events {
+			got = append(got, fmt.Sprintf("%s %s", id, ev.Data))
+		}
+	}
+	expect(t, got, []string{"a 50", "a 100", "b 50", "b 100", "c 50", "c 100"})
+}
