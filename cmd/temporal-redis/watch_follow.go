@@ -63,8 +63,8 @@ func (w *watchCommand) showNews(ctx context.Context, next news, outage func() no
 				burst = append(burst, receiveUntil(nextDraw, next.events)...)
 			}
 			ends.note(burst)
+			err = show.Draw(burst...) // can block on a full pipe, so settleTime starts afterward
 			lastEvent = time.Now()
-			err = show.Draw(burst...)
 			nextDraw = time.Now().Add(minRedrawInterval)
 		case report := <-next.workers:
 			err = show.NoWorker(report.workflowID, report.queue)
