@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
@@ -41,6 +42,26 @@ func TestTable_caches_the_causes_of_only_the_recent_errors(t *testing.T) {
 		}
 		if cached := len(s.causes); cached < tasks || cached > 3*tasks {
 			t.Fatalf("got %d cached causes for %d tasks", cached, tasks)
+		}
+	}
+}
+
+// No attempt follows the end of a workflow, which publishes no final event for the tasks that it leaves behind.
+func TestTasks_of_an_ended_workflow_are_not_shown_as_retrying(t *testing.T) {
+	t.Parallel()
+	for tasks, retry := range map[int]string{1: "next attempt", 30: "30 retrying"} {
+		events := []notifier.Event{at(0, "", running)}
+		for _, ev := range failures(tasks, 1) {
+			ev.NextAttempt = time.Now().Add(time.Minute)
+			events = append(events, ev)
+		}
+		table := func() string { return strings.Join(onTerminal(120, 24, Options{}, events...).drawn, "\n") }
+		if got := table(); !strings.Contains(got, retry) {
+			t.Errorf("got\n%s\nwant %q while the workflow runs", got, retry)
+		}
+		events = append(events, final(at(2, "", failed)))
+		if got := table(); strings.Contains(got, retry) {
+			t.Errorf("got\n%s\nwant no %q after its end", got, retry)
 		}
 	}
 }

@@ -195,7 +195,7 @@ func (s *Screen) taskNote(r taskRow, now time.Time) string {
 		return s.noteWithPastOf(r, now)
 	}
 	note := reason.Cause(r.task.Reason)
-	if next := view.NextAttempt(r.task); next.Text != "" {
+	if next := view.NextAttempt(r.workflow, r.task); next.Text != "" {
 		return next.Describe(now) + ": " + note
 	}
 	return note

@@ -168,7 +168,7 @@ func taskRowOf(w *notifier.Workflow, task *notifier.Task, c view.Conditions) tas
 		Status:       view.TaskStatus(state),
 		Try:          task.Try,
 		Note:         noteForPage(state.Note()),
-		Next:         view.NextAttempt(task),
+		Next:         view.NextAttempt(w, task),
 		Partial:      view.LacksBeginning(w, task),
 	}
 	if row.Status == notifier.StatusRunning {

@@ -71,6 +71,7 @@ func BatchOf(w *notifier.Workflow, c Conditions) *Batch {
 	byKey := make(map[string]*Group)
 	for _, task := range w.Tasks {
 		state := c.Task(task.State)
+		state.Final = state.Final || w.Ended() // no attempt follows the end of the workflow
 		own := groupOf(state, c.Causes)
 		group := byKey[own.Key]
 		if group == nil {
