@@ -27,10 +27,18 @@ func (v *serveCommand) checkAccess(env cli.Lookup) error {
 		return errors.New("--tls-cert and --tls-key need each other")
 	}
 	if !hasCert && token == "" && !isLoopback(v.listen) {
-		return fmt.Errorf("--listen %s is open to other machines; set %s, give --tls-cert and --tls-key, or listen on 127.0.0.1",
-			v.listen, tokenVariable)
+		return fmt.Errorf("--listen %s is open to other machines; set %s to require a password, or listen on 127.0.0.1", v.listen, tokenVariable)
 	}
 	return nil
+}
+
+// warnOfOpenAccess warns if the server has TLS but no token. checkAccess accepts that, because a proxy in front of the
+// server may authenticate the visitors.
+func (v *serveCommand) warnOfOpenAccess(s cli.Streams, env cli.Lookup) {
+	if token, _ := env(tokenVariable); token == "" && v.certFile != "" {
+		cli.Warn(s, "everybody who reaches %s can read all workflows, because TLS only encrypts; set %s to require a password",
+			v.listen, tokenVariable)
+	}
 }
 
 // tlsConfig returns the server's settings for TLS, or nil without --tls-cert.

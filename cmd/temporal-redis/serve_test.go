@@ -116,10 +116,13 @@ func TestServe_requires_the_token(t *testing.T) {
 func TestServe_listens_to_other_machines_only_with_TLS_or_a_token(t *testing.T) {
 	t.Parallel()
 	for _, address := range []string{":8088", "0.0.0.0:8088", "[::]:8088", "example.com:8088"} {
-		code, _, err := runCLI(t, map[string]string{"REDIS_URL": "redis://127.0.0.1:1"}, "serve", "--listen", address)
-		if code != exitUsage || !strings.Contains(err, "set TEMPORAL_REDIS_TOKEN, give --tls-cert and --tls-key, or listen on 127.0.0.1") {
-			t.Errorf("%s: got exit code %d, errors %q; want a refusal that names the remedies", address, code, err)
+		if v := (serveCommand{listen: address}); v.checkAccess(clitest.LookupIn(nil)) == nil {
+			t.Errorf("%s is accepted without TLS and a token", address)
 		}
+	}
+	code, _, err := runCLI(t, newEventPublisher(t).env(), "serve", "--listen", ":0")
+	if code != exitUsage || !strings.Contains(err, "set TEMPORAL_REDIS_TOKEN to require a password, or listen on 127.0.0.1") {
+		t.Errorf("got exit code %d, errors %q; want a refusal that names the remedies", code, err)
 	}
 	for args, want := range map[string]string{
 		"--tls-cert=a":                     "need each other",
