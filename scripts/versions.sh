@@ -71,8 +71,9 @@ toolchain() {
 own_redis=$(command -v redis-server) || fail "there is no redis-server on PATH; run make deps-test"
 
 parallel=8
-# The suite of Temporal's undocumented behavior runs by itself, since some of its tests are nightly ones.
-suite=^TestUndocumented_
+# The tests that depend on Temporal's version run by themselves, since some of them are nightly ones. They cover
+# undocumented behavior, paused workflows (from server 1.30) and standalone activities (from 1.31).
+suite='^TestUndocumented_|PausedWorkflow|WorkflowThatIsPaused|InAStandaloneActivity'
 
 # The tests start the redis-server that is first on PATH.
 mkdir -p "$dir/path"
