@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fails if the exported API lacks something of the last release, which scripts/api.txt lists.
-# With a commit, it writes that list instead.
+# Fails if the exported API differs from scripts/api.txt, which lists the API of the last release and the additions since.
+# With a commit, it writes the API of that commit to the list instead.
 # usage: scripts/api.sh [COMMIT]   (from make)
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -19,6 +19,11 @@ fi
 
 .build/apilist >.build/api.txt
 if comm -23 scripts/api.txt .build/api.txt | grep '' >&2; then
-	echo "the last release has these, and programs that use them would break; keep the old names and types" >&2
+	echo "scripts/api.txt has these, and programs that use them would break; keep the old names and types" >&2
+	exit 1
+fi
+if comm -13 scripts/api.txt .build/api.txt | grep '' >&2; then
+	echo "scripts/api.txt lacks these, and exported names stay for good; unexport them, or add them on purpose:" >&2
+	echo "    cp .build/api.txt scripts/api.txt" >&2
 	exit 1
 fi
