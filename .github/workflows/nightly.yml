@@ -11,7 +11,11 @@ permissions:
 jobs:
   nightly:
     runs-on: ubuntu-24.04
-    timeout-minutes: 330
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [race, load, versions, checks] # PARTS of the Makefile, except setup
     steps:
       - uses: actions/checkout@v5
         with:
@@ -21,8 +25,24 @@ jobs:
         with:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
-      - uses: mamba-org/setup-micromamba@v2 # for make versions
-      - run: sudo env "PATH=$PATH" make nightly # the tests of the setup use chroot
+      - uses: mamba-org/setup-micromamba@v2 # for the newest servers, and the linter
+      - name: Allow the user namespaces that Chromium's sandbox needs
+        if: matrix.part == 'race'
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: make nightly PARTS=${{ matrix.part }}
+
+  setup-matrix:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          cache: false # the setup is tested with empty caches
+      - run: sudo env "PATH=$PATH" make nightly PARTS=setup # it uses chroot
 
   vulnerabilities:
     runs-on: ubuntu-24.04
