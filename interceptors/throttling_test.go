@@ -17,6 +17,7 @@ import (
 	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/locking"
 )
 
 const ownNamespace = client.DefaultNamespace
@@ -116,6 +117,48 @@ func TestThrottling_lets_waiters_grow_slowly_and_never_stops_polls(t *testing.T)
 		s.want(59*time.Second, polls, 40, 55)
 		s.want(5*time.Minute, polls, 150, 250) // requeued waiters are not replaced
 	})
+}
+
+func TestThrottling_delays_no_polls_after_sporadic_rejections(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(t *testing.T, s *simulation) {
+		s.throttle(ownNamespace, time.Second) // an earlier period does not count
+		for at := time.Minute; at <= 3*time.Minute; at += 8 * time.Second {
+			s.runUntil(at)
+			_, _ = s.service.PollWorkflowTaskQueue(t.Context(), &workflowservice.PollWorkflowTaskQueueRequest{Namespace: ownNamespace})
+		}
+		s.schedule(100, On, workflow.ActivityOptions{})
+		s.want(3*time.Minute+time.Second, polls, 100, 100)
+	})
+}
+
+// The activities of a workflow that holds a lock can be in the task queue behind the waiters for that lock.
+func TestThrottling_lets_no_waiter_delay_the_activities_of_a_hold(t *testing.T) {
+	t.Parallel()
+	const all, few = 60, 20
+	for name, test := range map[string]struct {
+		holder    locking.Owner
+		heartbeat time.Duration
+		want      int
+	}{
+		"a workflow holds the lock":  {holder: locking.Owner{WorkflowID: "w"}, want: all},
+		"a heartbeat timeout":        {holder: locking.Owner{WorkflowID: "w"}, heartbeat: time.Minute, want: few},
+		"an activity holds the lock": {holder: locking.Owner{WorkflowID: "w", Task: "act"}, want: few},
+		"a program holds the lock":   {want: few},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simulate(t, 0, func(_ *testing.T, s *simulation) {
+				s.throttle(ownNamespace, time.Minute)
+				for i := range all {
+					lock := strconv.Itoa(i)
+					s.worker.lines.Join(waitlist.Name{Name: lock}, waitlist.Waiter{}).Block(blocker{waiting: locking.Waiting{Owner: test.holder}}, 1)
+					s.dispatch(1, callHeader{Named: &named{Locks: []string{lock}}}, workflow.ActivityOptions{HeartbeatTimeout: test.heartbeat})
+				}
+				s.want(time.Second, polls, test.want, test.want+5)
+			})
+		})
+	}
 }
 
 func TestThrottling_for_a_moment_blocks_a_shared_queue_only_briefly(t *testing.T) {
