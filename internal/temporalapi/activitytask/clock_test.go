@@ -84,6 +84,13 @@ func (f *fakeServer) DescribeWorkflowExecution(
 	return nil, f.rejection
 }
 
+// DescribeNamespace shows a clock that its token is valid.
+func (*fakeServer) DescribeNamespace(
+	context.Context, *workflowservice.DescribeNamespaceRequest, ...grpc.CallOption,
+) (*workflowservice.DescribeNamespaceResponse, error) {
+	return new(workflowservice.DescribeNamespaceResponse), nil
+}
+
 // successorServer has only the requests that replace UpdateActivityOptions. As on server 1.32, an update needs a field.
 type successorServer struct{ *fakeServer }
 
@@ -273,7 +280,7 @@ func TestClock_keeps_the_configured_timeout_if_the_server_rejects_updates(t *tes
 		rejection    error
 		mostRequests int
 	}{
-		"no permission": {serviceerror.NewPermissionDenied("no", ""), 1},
+		"no permission": {serviceerror.NewPermissionDenied("no", ""), 2}, // before and after the check of the token
 		"an old server": {serviceerror.NewUnimplemented("no"), 1},
 		"a rate limit":  {serviceerror.NewResourceExhausted(0, "no"), 10},
 	} {

@@ -42,6 +42,7 @@
 //	                                  has the workflow of a lock holder closed, or canceled it? (Runs)
 //	                                  have the canceled activities of a run closed? why has the last attempt
 //	                                  failed? (Queries)
+//	DescribeNamespace                 after a denial: has the token expired? (credentials.go)
 //
 // Requests about options name an activity, not an attempt. One that arrived late would change the next attempt, so
 // the report waits for it. If the server no longer implements a request, its announced successor is used

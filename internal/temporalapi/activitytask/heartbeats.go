@@ -50,7 +50,7 @@ type ownHeartbeatKey struct{}
 // send sends a heartbeat, and retries until the server responds or ctx is done.
 func (h *heartbeats) send(ctx context.Context) (state *workflowservice.RecordActivityTaskHeartbeatResponse, err error) {
 	ctx = context.WithValue(ctx, ownHeartbeatKey{}, h)
-	err = retry(ctx, func() (err error) {
+	err = h.server.retry(ctx, func() (err error) {
 		state, err = h.server.heartbeat(ctx, h.token)
 		return err
 	})

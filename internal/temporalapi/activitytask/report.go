@@ -31,6 +31,9 @@ func report(ctx context.Context, token []byte, intercepted time.Time, send func(
 	}
 	c.mu.Unlock()
 	defer func() { c.resumeActivity(err == nil && !late) }()
+	if retries.hasWaited {
+		send = c.server.renewingHeaders(send)
+	}
 	wasHeldUp := time.Since(intercepted) >= time.Second
 	switch {
 	case late:
@@ -87,6 +90,8 @@ func (r reportRetries) continueAfter(err error) bool {
 	// Delay a stop only while the server responds. A paused activity would stay paused if the process exited meanwhile.
 	case r.worker.isStopping():
 		return throttling.IsBusy(err) && !r.isPaused
+	case isUnauthenticated(err):
+		return r.hasWaited // only then does a retry get a new token
 	}
 	return throttling.IsBusy(err) || codeOf(err) == codes.Unavailable || codeOf(err) == codes.DeadlineExceeded
 }

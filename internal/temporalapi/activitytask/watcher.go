@@ -40,7 +40,7 @@ func (w *Watcher) NoteHeartbeat() {
 // IsWanted reports whether the server still has the attempt, and has no request to cancel or pause it.
 func (w *Watcher) IsWanted(ctx context.Context) (bool, error) {
 	var state enumspb.PendingActivityState
-	err := retry(ctx, func() (err error) {
+	err := w.server.retry(ctx, func() (err error) {
 		state, err = w.state(ctx)
 		return err
 	})

@@ -1,0 +1,141 @@
+package activitytask
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	commonpb "go.temporal.io/api/common/v1"
+	failurepb "go.temporal.io/api/failure/v1"
+	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+)
+
+// authorizingServer denies all requests until the worker's token is renewed.
+type authorizingServer struct {
+	*fakeServer
+	renewedAt time.Time
+	unpaused  bool
+}
+
+func (s *authorizingServer) authorize(ctx context.Context) error {
+	if headers, _ := metadata.FromOutgoingContext(ctx); len(headers) > 0 {
+		s.t.Errorf("a request has the headers %v before the SDK has added its own", headers)
+	}
+	if time.Now().Before(s.renewedAt) {
+		<-time.After(time.Millisecond) // the response's way back
+		return serviceerror.NewPermissionDenied("Request unauthorized.", "")
+	}
+	return nil
+}
+
+func (s *authorizingServer) DescribeNamespace(
+	ctx context.Context, _ *workflowservice.DescribeNamespaceRequest, _ ...grpc.CallOption,
+) (*workflowservice.DescribeNamespaceResponse, error) {
+	return nil, s.authorize(ctx)
+}
+
+func (s *authorizingServer) DescribeWorkflowExecution(
+	ctx context.Context, _ *workflowservice.DescribeWorkflowExecutionRequest, _ ...grpc.CallOption,
+) (*workflowservice.DescribeWorkflowExecutionResponse, error) {
+	return nil, s.authorize(ctx)
+}
+
+func (s *authorizingServer) PauseActivity(
+	ctx context.Context, _ *workflowservice.PauseActivityRequest, _ ...grpc.CallOption,
+) (*workflowservice.PauseActivityResponse, error) {
+	return nil, s.authorize(ctx)
+}
+
+func (s *authorizingServer) UnpauseActivity(
+	ctx context.Context, _ *workflowservice.UnpauseActivityRequest, _ ...grpc.CallOption,
+) (*workflowservice.UnpauseActivityResponse, error) {
+	err := s.authorize(ctx)
+	s.unpaused = err == nil
+	return nil, err
+}
+
+func (s *authorizingServer) UpdateActivityOptions(
+	ctx context.Context, r *workflowservice.UpdateActivityOptionsRequest, _ ...grpc.CallOption,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
+	if err := s.authorize(ctx); err != nil {
+		return nil, err
+	}
+	return s.fakeServer.UpdateActivityOptions(ctx, r)
+}
+
+func TestOwnPause_is_undone_after_an_expired_token(t *testing.T) {
+	t.Parallel()
+	for _, expiredFor := range []time.Duration{time.Millisecond, 5 * time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &authorizingServer{renewedAt: time.Now().Add(expiredFor)}
+			ownPause{server: &server{service: s}, logger: slog.New(slog.DiscardHandler), isReported: true}.undo()
+			<-time.After(expiredFor + time.Minute)
+			synctest.Wait()
+			if !s.unpaused {
+				t.Errorf("the activity stays paused after a token that was expired for %v", expiredFor)
+			}
+		})
+	}
+}
+
+func TestIsWanted_waits_for_a_new_token(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var info activity.Info
+		info.WorkflowExecution.ID = "has no pending activity"
+		watcher := NewWatcher(&authorizingServer{renewedAt: time.Now().Add(5 * time.Second)}, info)
+		if isWanted, err := watcher.IsWanted(t.Context()); isWanted || err != nil {
+			t.Errorf("got %t, %v; want false", isWanted, err)
+		}
+	})
+}
+
+func TestRequeue_has_no_effect_while_the_token_stays_expired(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx, fake := begin(t, options{startToClose: time.Hour, attempts: 1})
+		c.AcceptsUpdates(ctx) // reads the options, so that the requeue starts with its update
+		c.server.service = &authorizingServer{fakeServer: fake, renewedAt: time.Now().Add(time.Minute)}
+		if c.Requeue(ctx, ForTurn, time.Second) || !c.IsExtendable() {
+			t.Error("the attempt cannot keep waiting, although the server allows no other")
+		}
+		if err := withRequestTimeout(func(ctx context.Context) error { return c.pauseUntilReported(ctx, 0) }); err == nil || c.unpauseWithin != nil {
+			t.Errorf("got %v from the pause; want an error, and nothing to undo", err)
+		}
+	})
+}
+
+func TestConnection_keeps_the_headers_of_a_report_out_of_its_own_requests(t *testing.T) {
+	t.Parallel()
+	for name, prepare := range map[string]func(*Clock){
+		"an unread argument": func(c *Clock) { c.phase, c.payloadUnread = arriving, true },
+		"an earlier requeue": func(c *Clock) {
+			c.task.attempt = 2
+			c.task.policy = &commonpb.RetryPolicy{MaximumAttempts: 2}
+			c.call = func() Call { return Call{Known: true, Attempts: 1} }
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _, fake := begin(t, options{startToClose: time.Hour, attempts: 2})
+			c.server.service = &authorizingServer{fakeServer: fake}
+			prepare(c)
+			failure := &failurepb.Failure_ApplicationFailureInfo{ApplicationFailureInfo: new(failurepb.ApplicationFailureInfo)}
+			request := &workflowservice.RespondActivityTaskFailedRequest{TaskToken: []byte(c.task.token), Failure: &failurepb.Failure{FailureInfo: failure}}
+			var headers metadata.MD
+			send := func(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+				headers, _ = metadata.FromOutgoingContext(ctx)
+				return nil
+			}
+			err := new(Connection).Intercept(metadata.AppendToOutgoingContext(t.Context(), "authorization", "token"), "", request, nil, nil, send)
+			if err != nil || fake.requests == 0 || len(headers.Get("authorization")) != 1 {
+				t.Errorf("%s: got %v after %d requests, and a report with %v; want requests, and one token", name, err, fake.requests, headers)
+			}
+		})
+	}
+}
