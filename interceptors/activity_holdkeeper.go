@@ -29,8 +29,8 @@ import (
 // Only the goroutine of ExecuteActivity may use a holdKeeper.
 type holdKeeper struct {
 	*call
-	grant  hold.Grant       // the lock or permit that was granted, if this activity acquires a hold
-	leases []*locking.Lease // the leases of the enclosing RunLocked calls, outermost first
+	acquired holdRef          // the hold that this activity acquires, with its grant once it has one
+	leases   []*locking.Lease // the leases of the enclosing RunLocked calls, outermost first
 }
 
 var (
@@ -94,22 +94,6 @@ func (k *holdKeeper) claimOf(ref holdRef) hold.Claim {
 	return hold.Claim{Name: ref.Name, ID: base64.RawURLEncoding.EncodeToString(sum[:16])}
 }
 
-// findExistingHold looks for a hold that an earlier attempt has acquired, but could not report to Temporal. Otherwise
-// this attempt would wait for a hold that its own workflow already has.
-func (k *holdKeeper) findExistingHold(ctx context.Context) (isFound bool, err error) {
-	if !k.isAcquireActivity() {
-		return false, nil
-	}
-	k.grant, err = k.store().Find(ctx, k.claimOf(*k.header.Hold))
-	switch {
-	case errors.Is(err, hold.ErrNotHeld):
-		return false, nil
-	case errors.Is(err, hold.ErrEnded): // the workflow was canceled, and the SDK does not know that yet
-		return false, errNotWanted
-	}
-	return err == nil, err
-}
-
 // turnLeaseIntoHold hands the attempt's lease over to the workflow, if this is the activity that acquires a hold.
 func (k *holdKeeper) turnLeaseIntoHold(ctx context.Context, locks *locker) (err error) {
 	if !k.isAcquireActivity() {
@@ -120,7 +104,7 @@ func (k *holdKeeper) turnLeaseIntoHold(ctx context.Context, locks *locker) (err 
 		return k.policyError(errors.New("it takes no lock but that of its call; remove its entry from Options.Policies"))
 	}
 	locks.held = nil
-	k.grant, err = k.keepAs(ctx, *k.header.Hold, leases[0])
+	k.acquired.Grant, err = k.keepAs(ctx, k.acquired, leases[0])
 	if errors.Is(err, hold.ErrNotHeld) {
 		return errRetryTurn
 	}
@@ -188,13 +172,16 @@ func (k *holdKeeper) stopChecks(ctx context.Context) {
 // releaseHold releases the hold, and fails if its lock was gone.
 func (k *holdKeeper) releaseHold(ctx context.Context) error {
 	ref := *k.header.Hold
+	if ref.Grant.Token == "" {
+		return k.releaseUnreported(ctx)
+	}
 	err := k.store().Release(ctx, k.claimOf(ref), ref.Grant)
 	switch {
 	case errors.Is(err, hold.ErrNotHeld) && ref.isLock():
 		return holdLost(ref.Name)
 	case errors.Is(err, hold.ErrNotHeld):
 		return nil
-	case err == nil && ref.Grant.Token != "":
+	case err == nil:
 		k.lines().Released(waitlist.Name{Name: ref.Name, Permits: ref.Permits}, max(ref.Grant.Age(), 0))
 	}
 	return err
@@ -212,15 +199,13 @@ func (k *holdKeeper) mustRetry(f *fault) bool {
 // returns the granted hold.
 func (k *holdKeeper) result(context.Context) (result any, _ error) {
 	if k.isAcquireActivity() {
-		granted := *k.header.Hold
-		granted.Grant = k.grant
-		result = granted
+		result = k.acquired
 	}
 	return result, nil
 }
 
 func holdLost(name string) error {
-	return fmt.Errorf("%w %q: Redis has lost it, an operator has released it, the workflow was reset, "+
+	return fmt.Errorf("%w %q: Redis has lost it, an operator has released it, the workflow was reset, Temporal has failed over, "+
 		"or this worker uses another Redis or database than the others", errHoldLost, name)
 }
 

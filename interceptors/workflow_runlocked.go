@@ -253,7 +253,7 @@ func (s *scope) acquire(ctx workflow.Context) error {
 	err := workflow.ExecuteActivity(own, hold.AcquireActivity).Get(own, &granted)
 	stopWaiting()
 	if err == nil {
-		s.ref = granted // use the name from history, because a deploy may have changed the name in the code
+		s.ref = granted // a deploy may have changed the name in the code, and a repeated hold has another number
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()

@@ -132,12 +132,15 @@ func TestHoldIsReleasedAfterActivitiesThatNeverStarted(t *testing.T) {
 
 func TestHoldWhoseGrantRacesWithACancellationIsReleased(t *testing.T) {
 	t.Parallel()
-	for name, h := range map[string]holding{"a lock": {}, "a limit": {Permits: 3}} {
+	for name, test := range map[string]struct {
+		permits    int
+		isRepeated bool
+	}{"a lock": {}, "a limit": {permits: 3}, "a repeated hold": {isRepeated: true}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
 			s := newSetup(t, redistest.Shared(t).URL())
-			h.Name = s.queue
+			h := holding{Name: s.queue, Permits: test.permits}
 			granted, report := make(chan struct{}), make(chan struct{})
 			defer close(report)
 			var reports atomic.Int32
@@ -148,8 +151,11 @@ func TestHoldWhoseGrantRacesWithACancellationIsReleased(t *testing.T) {
 				}
 				return nil
 			})
-			s.serveHolds(t, sdkworker.Options{}, succeed)
 			run := s.start(ctx, t, holdSteps, h)
+			if test.isRepeated {
+				s.lostHold(ctx, t, run, h, "1")()
+			}
+			s.serveHolds(t, sdkworker.Options{}, succeed)
 			<-granted
 			must(t, s.client.CancelWorkflow(ctx, run.GetID(), ""))
 			if err := run.Get(ctx, nil); !temporal.IsCanceledError(err) {

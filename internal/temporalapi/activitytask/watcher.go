@@ -37,16 +37,22 @@ func (w *Watcher) NoteHeartbeat() {
 	w.lastHeartbeat.Store(&now)
 }
 
-// IsWanted reports whether the server still has the attempt, and has no request to cancel or pause it.
+// IsWanted is like IsStarted, but assumes that the attempt is wanted if the worker may not query the server.
 func (w *Watcher) IsWanted(ctx context.Context) (bool, error) {
+	isStarted, err := w.IsStarted(ctx)
+	if isRejection(err) {
+		return true, nil
+	}
+	return isStarted, err
+}
+
+// IsStarted reports whether the server still has the attempt, and has no request to cancel or pause it.
+func (w *Watcher) IsStarted(ctx context.Context) (bool, error) {
 	var state enumspb.PendingActivityState
 	err := w.server.retry(ctx, func() (err error) {
 		state, err = w.state(ctx)
 		return err
 	})
-	if isRejection(err) {
-		return true, nil // the worker may not query the server, so assume that the attempt is wanted
-	}
 	return state == enumspb.PENDING_ACTIVITY_STATE_STARTED, err
 }
 
