@@ -11,12 +11,13 @@ import (
 	"go.temporal.io/sdk/workflow"
 
 	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 // A round with holds has a healthy Redis and Temporal's rate limit. A batch asks for a few locks many times, so the activities
 // of the holders are in the task queue behind the waiters. A worker that slows its polls down keeps those locks unused.
 const (
-	batchHolds, batchLocks = 120, 20
+	batchHolds, batchLocks = 160, 20
 	// maxHoldPause is the longest time in which no activity inside a hold may start. A lost task takes 30 s.
 	maxHoldPause = time.Minute
 )
@@ -24,6 +25,9 @@ const (
 var startedInHolds atomic.Int64
 
 func (a *app) checkHoldsKeepMoving(ctx context.Context) {
+	neighbor, stop := context.WithCancel(ctx)
+	defer stop()
+	go a.sendBursts(neighbor)
 	batch := a.startWorkflow("holds", Holds)
 	for seen := int64(0); seen < batchHolds; seen = startedInHolds.Load() {
 		if !within(maxHoldPause, func() bool { return startedInHolds.Load() > seen }) {
@@ -33,6 +37,14 @@ func (a *app) checkHoldsKeepMoving(ctx context.Context) {
 	}
 	if err := batch.Get(ctx, nil); err != nil {
 		report("holds", a, "%v", err)
+	}
+}
+
+// sendBursts acts as another program that uses up the rate limit every few seconds. On a busy machine, the batch alone
+// would not reach the limit.
+func (a *app) sendBursts(ctx context.Context) {
+	for ; ctx.Err() == nil; backoff.Sleep(ctx, 4*time.Second) {
+		each(make([]struct{}, 3*requestsPerSecond), func(struct{}) { _, _ = a.starter.DescribeWorkflowExecution(ctx, "none", "") })
 	}
 }
 
@@ -47,6 +59,6 @@ func Holds(ctx workflow.Context) error {
 }
 
 func CountInHold(context.Context) error {
-	startedInHolds.Add(1)
+	logger.Info("an activity starts inside a hold", "count", startedInHolds.Add(1))
 	return nil
 }
