@@ -29,7 +29,7 @@ type locker struct {
 
 	isOverdue bool // the activity was requeued at least overdueAfter times
 
-	redisIsUnavailable func() bool
+	redisIsUnavailable, lacksMaster func() bool // the methods of call
 	// onWait is called about once a second while the attempt waits. An error ends the wait.
 	onWait func(*waitlist.Ticket, waitlist.Turn) error
 
@@ -48,6 +48,7 @@ func newLocker(c *call) *locker {
 		owner:              locking.Owner{Task: c.task()},
 		isOverdue:          c.clock.Requeued() >= overdueAfter,
 		redisIsUnavailable: c.redisIsUnavailable,
+		lacksMaster:        c.lacksMaster,
 		rank: waitlist.Waiter{
 			Priority:  c.priority(),
 			Scheduled: c.info.ScheduledTime,
@@ -63,6 +64,17 @@ func newLocker(c *call) *locker {
 		l.owner.Task = ""
 	}
 	return l
+}
+
+// ids returns the ids of the attempt's locks and limits.
+func (l *locker) ids() (ids []limits.ID) {
+	for _, name := range l.locks {
+		ids = append(ids, idOf(waitlist.Name{Name: name}))
+	}
+	for _, limit := range l.limits {
+		ids = append(ids, idOf(limit.line()))
+	}
+	return ids
 }
 
 // grant is a lock or a permit that an attempt holds.
@@ -158,6 +170,9 @@ func (l *locker) await(ctx context.Context, name waitlist.Name, giveUp time.Time
 	}()
 
 	for ctx.Err() == nil {
+		if l.lacksMaster() {
+			return errUnavailable
+		}
 		state := l.stateOf(name)
 		if ticket.Turn().IsFirst {
 			if state.Reason == limits.Open {

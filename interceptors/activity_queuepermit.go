@@ -20,6 +20,8 @@ type queueLimit struct {
 
 func (l *queueLimit) isEnforced() bool { return l.pool != nil }
 
+func (l *queueLimit) id() limits.ID { return limits.ID{Kind: limits.Queue, Name: l.name} }
+
 // queuePermit acquires and holds the permit that an attempt needs on a task queue with a limit.
 type queuePermit struct {
 	queueLimit
@@ -75,7 +77,7 @@ func (q *queuePermit) watch(claimed <-chan struct{}, onWait func(blocker) error)
 }
 
 func (q *queuePermit) blocker() blocker {
-	return blocker{id: limits.ID{Kind: limits.Queue, Name: q.name}, state: q.pool.State()}
+	return blocker{id: q.id(), state: q.pool.State()}
 }
 
 // mayStart reports whether the queue limit still lets activities start. It may have been paused since the attempt got

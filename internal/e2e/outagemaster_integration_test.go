@@ -22,10 +22,7 @@ import (
 func TestRetryWaitsForAMasterThatOnlyRejectsWrites(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	cluster := redistest.StartCluster(t, redistest.WithUser("worker", "on", ">secret", "~*", "&*", "+@all"))
-	for _, node := range cluster.Nodes() { // a busy machine must not cause a failover
-		must(t, node.ControlClient(t).ConfigSet(ctx, "cluster-node-timeout", "60000").Err())
-	}
+	cluster := startSteadyCluster(ctx, t, redistest.WithUser("worker", "on", ">secret", "~*", "&*", "+@all"))
 	master, _, err := cluster.Owner(ctx, 0) // another one has the key of the probes
 	must(t, err)
 	admin := master.ControlClient(t)

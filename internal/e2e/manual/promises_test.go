@@ -68,6 +68,7 @@ var promises = []promise{
 	{"slots", "Activities that wait take no slot"},
 	{"the plugin's stores", "Calls of the plugin's stores"},
 	{"too large for history", "A payload"},
+	{"one master of a Cluster", "While one master of a Cluster"},
 	{"take over", "A worker that stops"},
 	{"within a second", "Workers notice within a second"},
 	{"Signals", "Signals, queries"},
