@@ -17,10 +17,10 @@ import (
 // So the repeated hold gets a new claim, the successor of the ended one: the number "3" becomes "3+", and then "3++". The
 // acquiring activity returns that number to the workflow, which passes it on to the activities inside and to the release.
 //
-// A workflow that is canceled while it waits never learns the number. Its release therefore ends the successors too, up
-// to the first claim that had not ended before. The acquiring activity cannot get beyond that claim: it moves on only from
-// claims that had ended before the cancellation. Workers before version 0.16 release no successors. If such a release
-// coincides with the grant, the hold lasts until the workflow closes.
+// A workflow that is canceled while it waits never learns the new number, and releases "3". If that claim has already
+// ended, the release ends "3+" too. The acquiring activity does not take "3++" then, because it asks Temporal before each
+// such step, and learns of the cancellation. Workers before version 0.16 release only "3". If that coincides with the grant
+// of "3+", the hold lasts until the workflow closes.
 
 // successor returns the hold that replaces r if a workflow repeats r after its release.
 func (r holdRef) successor() holdRef {
@@ -62,32 +62,36 @@ func (w *waiter) confirmRepeat(ctx context.Context, ended hold.Claim) error {
 	if ctx.Err() != nil {
 		return errNotWanted
 	}
-	// The lost release may have reached only a minority of the lock masters.
+	// Complete the lost release, which may have reached only a minority of the lock masters.
 	if err := w.holds.store().Release(ctx, ended, hold.Grant{}); err != nil {
 		return err
 	}
-	if isStarted, _ := w.watcher.IsStarted(request); !isStarted {
+	isStarted, err := w.watcher.IsStarted(request)
+	if err != nil && ctx.Err() == nil {
+		w.worker.options.Logger.WarnContext(ctx, "a workflow repeats a hold that it has released, and waits until DescribeWorkflowExecution confirms that",
+			"op", "activity", "workflow_id", w.info.WorkflowExecution.ID, "error", err)
+	}
+	if !isStarted {
 		return errNotWanted
 	}
 	return nil
 }
 
-// forgottenAfter is the age from which a repeated hold no longer waits for another hold of its own run.
-const forgottenAfter = 30 * time.Second
+// stuckAfter is the age from which checkNotBehindOwnHold assumes that a holder will not release.
+const stuckAfter = 30 * time.Second
 
 // checkNotBehindOwnHold fails a repeated hold that could wait forever. In the lost part of its history, the workflow may
-// have acquired the same name again, and it releases that hold only after this one. It would not be safe to free the other
-// hold, because it may instead belong to a concurrent call.
+// have acquired the same name again, and it releases that hold only after this one. The other holders of a limit may be
+// stuck in the same way. It would not be safe to free the run's other hold, because that may belong to a concurrent call.
 func (k *holdKeeper) checkNotBehindOwnHold(ctx context.Context) error {
 	ref := k.acquired
 	if isRepeated := ref.Number != k.header.Hold.Number; !isRepeated {
 		return nil
 	}
 	holders, err := k.store().Holders(ctx, ref.Name, ref.Permits)
-	isForgotten := func(h hold.Holder) bool {
-		return h.Run.RunID == k.info.WorkflowExecution.RunID && !h.IsStray && h.Age() >= forgottenAfter
-	}
-	if len(holders) >= ref.Permits && slices.ContainsFunc(holders, isForgotten) {
+	stuck := slices.DeleteFunc(holders, func(h hold.Holder) bool { return h.IsStray || h.Age() < stuckAfter })
+	isOwn := func(h hold.Holder) bool { return h.Run.RunID == k.info.WorkflowExecution.RunID }
+	if len(stuck) >= ref.Permits && slices.ContainsFunc(stuck, isOwn) {
 		return fmt.Errorf("%w %q: Temporal has lost the end of the workflow's history, and another call of the workflow holds that name", errHoldLost, ref.Name)
 	}
 	return err
@@ -96,13 +100,16 @@ func (k *holdKeeper) checkNotBehindOwnHold(ctx context.Context) error {
 // releaseUnreported releases a hold whose grant, if there is one, has not reached the workflow.
 func (k *holdKeeper) releaseUnreported(ctx context.Context) error {
 	for ref := *k.header.Hold; ; ref = ref.successor() {
-		_, err := k.store().Find(ctx, k.claimOf(ref))
-		hadEnded := errors.Is(err, hold.ErrEnded)
-		if err != nil && !hadEnded && !errors.Is(err, hold.ErrNotHeld) {
+		_, findErr := k.store().Find(ctx, k.claimOf(ref))
+		// Release even after an error. If the lock masters disagree about the hold, Find fails until the claim has ended.
+		if err := k.store().Release(ctx, k.claimOf(ref), hold.Grant{}); err != nil {
 			return err
 		}
-		if err := k.store().Release(ctx, k.claimOf(ref), hold.Grant{}); err != nil || !hadEnded {
-			return err
+		switch {
+		case errors.Is(findErr, hold.ErrNotHeld):
+			return nil
+		case !errors.Is(findErr, hold.ErrEnded):
+			return findErr
 		}
 	}
 }

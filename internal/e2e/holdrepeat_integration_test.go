@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"log/slog"
 	"regexp"
 	"sync/atomic"
 	"testing"
@@ -15,12 +16,14 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
@@ -104,16 +107,36 @@ func TestRepeatedHoldCompletesAReleaseThatReachedOneMaster(t *testing.T) {
 	must(t, run.Get(ctx, nil))
 }
 
+func TestCanceledHoldIsReleasedWhileTheLockMastersDisagree(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	masters := []*redistest.Server{redistest.Start(t), redistest.Start(t), redistest.Start(t)}
+	s := newSetup(t, redistest.Shared(t).URL(), withLockMasters(masters...))
+	masters[2].Kill()
+	h := holding{Name: s.queue}
+	run := s.start(ctx, t, holdSteps, h)
+	s.lostHold(ctx, t, run, h, "1")
+	must(t, masters[0].Client(t).FlushAll(ctx).Err())
+
+	s.serveHolds(t, sdkworker.Options{}, succeed)
+	s.untilAll(ctx, t, run, 1, isStarted)
+	must(t, s.client.CancelWorkflow(ctx, run.GetID(), ""))
+	if err := run.Get(ctx, nil); !temporal.IsCanceledError(err) {
+		t.Errorf("got %v; want a cancellation", err)
+	}
+}
+
 func TestRepeatedHoldFailsOnlyIfAnOldHoldOfItsRunBlocksIt(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		permits                  int
-		isNew, isOther, notAgain bool
-		waits, fails             bool
+		permits                                int
+		isNew, isOther, notAgain, hasNewHolder bool
+		waits, fails                           bool
 	}{
 		"a lock":               {fails: true},
 		"a full limit":         {permits: 1, fails: true},
 		"a free permit":        {permits: 2},
+		"a limit that moves":   {permits: 2, hasNewHolder: true, waits: true},
 		"a new hold":           {isNew: true, waits: true},
 		"another run":          {isOther: true, waits: true},
 		"nothing was repeated": {notAgain: true, waits: true},
@@ -134,6 +157,9 @@ func TestRepeatedHoldFailsOnlyIfAnOldHoldOfItsRunBlocksIt(t *testing.T) {
 			release := s.lostHold(ctx, t, holder, h, "2")
 			if !test.isNew {
 				backdateHold(ctx, t, server.Client(t))
+			}
+			if test.hasNewHolder {
+				s.lostHold(ctx, t, run, h, "3")
 			}
 
 			s.serveHolds(t, sdkworker.Options{}, succeed)
@@ -162,7 +188,8 @@ func backdateHold(ctx context.Context, t *testing.T, server *redis.Client) {
 func TestRepeatedHoldNeedsTheConfirmationOfTemporal(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	s := newSetup(t, redistest.Shared(t).URL())
+	var log telemetrytest.Log
+	s := newSetup(t, redistest.Shared(t).URL(), func(o *worker.Options) { o.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	var heartbeats atomic.Int32
 	s.beforeRequests(t, func(_ context.Context, request any) error {
 		if is[*workflowservice.RecordActivityTaskHeartbeatRequest](request) {
@@ -178,7 +205,7 @@ func TestRepeatedHoldNeedsTheConfirmationOfTemporal(t *testing.T) {
 	s.lostHold(ctx, t, run, h, "1")()
 	s.serveHolds(t, sdkworker.Options{}, succeed)
 	testinfra.Eventually(t, "the attempt waits for a cancellation", func() bool { return heartbeats.Load() >= 2 })
-	if held := s.heldAs(ctx, t, h.Name); len(held) > 0 {
-		t.Errorf("got the locks %+v; want none", held)
+	if held := s.heldAs(ctx, t, h.Name); len(held) > 0 || logLines(&log, "repeats a hold") == nil {
+		t.Errorf("got the locks %+v and the log %q; want no lock, and a warning", held, log.String())
 	}
 }
