@@ -15,7 +15,8 @@ import (
 // token the code Unauthenticated, which proxies use for it too.
 
 // confirmDenial makes a request. If the server denies it, confirmDenial checks the worker's credentials. It returns an
-// Unauthenticated error if they are invalid. Otherwise it sends the request again, since they may just have been renewed.
+// Unauthenticated error if they are invalid, or if the check gets no response. Otherwise it sends the request again,
+// since they may just have been renewed.
 //
 // The check is DescribeNamespace, which the SDK calls whenever a worker starts. GetSystemInfo would not do, because
 // Temporal's authorizer allows that to everybody.
@@ -24,7 +25,8 @@ func (s *server) confirmDenial(ctx context.Context, request func() error) error 
 	if !isDenied(err) {
 		return err
 	}
-	if _, checkErr := s.service.DescribeNamespace(ctx, &workflowservice.DescribeNamespaceRequest{Namespace: s.namespace}); isDenied(checkErr) {
+	_, checkErr := s.service.DescribeNamespace(ctx, &workflowservice.DescribeNamespaceRequest{Namespace: s.namespace})
+	if isUnknown := checkErr != nil && !isFinal(checkErr); isUnknown || isDenied(checkErr) {
 		return status.Error(codes.Unauthenticated, err.Error())
 	}
 	return request()

@@ -1,6 +1,7 @@
 package activitytask
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"testing"
@@ -20,6 +21,8 @@ import (
 type authorizingServer struct {
 	*fakeServer
 	renewedAt time.Time
+	checkErr  error // if not nil, the response to DescribeNamespace
+	denials   int
 	unpaused  bool
 }
 
@@ -28,6 +31,7 @@ func (s *authorizingServer) authorize(ctx context.Context) error {
 		s.t.Errorf("a request has the headers %v before the SDK has added its own", headers)
 	}
 	if time.Now().Before(s.renewedAt) {
+		s.denials++
 		<-time.After(time.Millisecond) // the response's way back
 		return serviceerror.NewPermissionDenied("Request unauthorized.", "")
 	}
@@ -37,7 +41,7 @@ func (s *authorizingServer) authorize(ctx context.Context) error {
 func (s *authorizingServer) DescribeNamespace(
 	ctx context.Context, _ *workflowservice.DescribeNamespaceRequest, _ ...grpc.CallOption,
 ) (*workflowservice.DescribeNamespaceResponse, error) {
-	return nil, s.authorize(ctx)
+	return nil, cmp.Or(s.checkErr, s.authorize(ctx))
 }
 
 func (s *authorizingServer) DescribeWorkflowExecution(
@@ -82,6 +86,16 @@ func TestOwnPause_is_undone_after_an_expired_token(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestExpired_token_is_retried_slowly_even_if_its_check_fails(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := &authorizingServer{renewedAt: time.Now().Add(400 * time.Millisecond), checkErr: serviceerror.NewUnavailable("no route")}
+		if err := (&server{service: s}).unpause(t.Context(), 0); err != nil || s.denials != 2 {
+			t.Errorf("got %v after %d denials; want success after one try and its check", err, s.denials)
+		}
+	})
 }
 
 func TestIsWanted_waits_for_a_new_token(t *testing.T) {

@@ -57,8 +57,8 @@
 //
 // Connection notices when a namespace is throttled (namespace.go, and package throttling). Its workers then:
 //
-//   - poll only slowly while their waiters grow (waiterlimit.go), unless the rejections are sporadic, the waiters wait
-//     for holds, or tasks could time out in the queue
+//   - poll only slowly while their waiters grow (waiterlimit.go), unless all rejections have been sporadic, the
+//     waiters wait for holds, or tasks could time out in the queue
 //   - give up optional requests: most requeues of attempts that can keep waiting, most heartbeats that no timeout
 //     needs, and as a last resort the read before a request for more time
 //   - ask for time earlier and for more of it, so the server notices a dead worker after 2 minutes instead of 30 s
