@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/compozy/temporal-redis/internal/connection/outage"
+	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -26,18 +27,20 @@ import (
 
 // monitors stands for the health monitors of a worker. The zero value has noticed a failure, but not confirmed an outage.
 type monitors struct {
-	noticeAt  time.Time
-	isOutage  bool
-	isCluster bool
+	noticeAt    time.Time
+	isOutage    bool
+	isCluster   bool
+	lacksMaster bool
 }
 
-func (m monitors) IsFailing() bool            { return !time.Now().Before(m.noticeAt) }
-func (m monitors) Available() bool            { return !m.isOutage }
-func (monitors) Changed() <-chan struct{}     { return nil }
-func (monitors) NeverReached(bool) []string   { return nil }
-func (m monitors) HasCluster() bool           { return m.isCluster }
-func (monitors) CheckMasters(context.Context) {}
-func (monitors) FailingSince() time.Time      { return time.Time{} }
+func (m monitors) MasterIsDown(limits.ID) bool { return m.lacksMaster }
+func (m monitors) IsFailing() bool             { return !time.Now().Before(m.noticeAt) }
+func (m monitors) Available() bool             { return !m.isOutage }
+func (monitors) Changed() <-chan struct{}      { return nil }
+func (monitors) NeverReached(bool) []string    { return nil }
+func (m monitors) HasCluster() bool            { return m.isCluster }
+func (monitors) CheckMasters(context.Context)  {}
+func (monitors) FailingSince() time.Time       { return time.Time{} }
 
 // retryServer is a Temporal server with one activity, whose retry policy allows retryAttempts.
 type retryServer struct {

@@ -24,11 +24,11 @@ type masters struct {
 }
 
 type watchedMaster struct {
-	askedAt atomic.Pointer[time.Time]
-	isDown  atomic.Bool // the last write has failed
+	askedAt  atomic.Pointer[time.Time]
+	failures atomic.Int32 // of consecutive writes
 }
 
-// watchFor is how long a master is watched after the last question. A waiting activity asks about once a second.
+// watchFor is how long a master is watched after the last call of isDown. A waiting activity calls that about once a second.
 const watchFor = 3 * time.Second
 
 // isDown implements Monitor.MasterIsDown. The writes end when ctx is done.
@@ -48,15 +48,20 @@ func (ms *masters) isDown(ctx context.Context, key string) bool {
 	if !isWatched {
 		go ms.watch(ctx, client, master)
 	}
-	return master.isDown.Load()
+	return master.failures.Load() >= confirmations
 }
 
 func (ms *masters) watch(ctx context.Context, client *redis.Client, master *watchedMaster) {
 	defer ms.watched.Delete(client)
 	for ctx.Err() == nil && time.Since(*master.askedAt.Load()) < watchFor {
 		write, cancel := context.WithTimeout(context.WithValue(ctx, probeKey{}, true), probeTimeout)
-		master.isDown.Store(ms.key.writeTo(write, ms.cluster, client) != nil)
+		err := ms.key.writeTo(write, ms.cluster, client)
 		cancel()
+		if err == nil {
+			master.failures.Store(0)
+		} else {
+			master.failures.Add(1)
+		}
 		backoff.Sleep(ctx, backoff.Jitter(slowEvery))
 	}
 }

@@ -44,6 +44,11 @@ func TestMasters_are_watched_one_by_one_and_only_on_demand(t *testing.T) {
 			}
 		}
 
+		ms.isDown(t.Context(), onFirst)
+		synctest.Wait()
+		if ms.isDown(t.Context(), onFirst) {
+			t.Error("one failed write has made the master count as down")
+		}
 		want("the dead master", onFirst, true, 5)
 		firstIsBack.Store(true)
 		want("it is back", onFirst, false, 5)
