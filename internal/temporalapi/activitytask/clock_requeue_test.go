@@ -2,6 +2,7 @@ package activitytask
 
 import (
 	"context"
+	"math"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,8 @@ import (
 	failurepb "go.temporal.io/api/failure/v1"
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/temporal"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
@@ -124,6 +127,46 @@ func TestRequeue_delay_is_shortened_for_a_schedule_to_start_timeout(t *testing.T
 					t.Errorf("got a delay of %v and %d requests; want %v and %d", delay, server.requests, test.wantDelay, test.wantRequests)
 				}
 			})
+		})
+	}
+}
+
+// After three requeues, the code is in its first attempt, and has its attempts and its backoff.
+func TestRequeues_keep_options_that_stand_for_no_limit(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		attempts                  int32
+		startToClose, maxInterval time.Duration
+	}{
+		{attempts: 0, startToClose: time.Hour, maxInterval: time.Hour},
+		{attempts: 1e9, startToClose: time.Hour, maxInterval: time.Hour},
+		{attempts: 1 << 30, startToClose: time.Hour, maxInterval: time.Hour},
+		{attempts: 2e9, startToClose: time.Hour, maxInterval: time.Hour},
+		{attempts: math.MaxInt32 - 1, startToClose: time.Hour, maxInterval: time.Hour},
+		{attempts: math.MaxInt32, startToClose: time.Hour, maxInterval: time.Hour},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			scheduled := options{startToClose: test.startToClose, attempts: test.attempts}
+			f := &fakeServer{t: t, began: time.Now(), options: scheduled, initialInterval: time.Second, maxInterval: test.maxInterval}
+			call := Call{Known: true, Attempts: test.attempts, MaxInterval: test.maxInterval}
+			for requeues := range int32(3) {
+				c, ctx := Begin(t.Context(), activity.Info{TaskToken: f.dispatch(requeues+1, &call)}, call)
+				if requeues == 0 && f.requests > 0 {
+					t.Errorf("%+v: the first attempt starts with %d requests; want none", test, f.requests)
+				}
+				if !c.Requeue(ctx, ForTurn, time.Second) || f.options.attempts < requeues+4 {
+					t.Errorf("%+v: after %d requeues, the server allows %d attempts", test, requeues+1, f.options.attempts)
+				}
+			}
+			c := clockOf(f.dispatch(4, &call))
+			c.restoreIfRequeued(t.Context())
+			info := activity.Info{Attempt: 4, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: f.options.attempts}}
+			if Restore(&info, c); info.Attempt != 1 || info.RetryPolicy.MaximumAttempts != test.attempts {
+				t.Errorf("%+v: the code sees attempt %d of %d", test, info.Attempt, info.RetryPolicy.MaximumAttempts)
+			}
+			if got := backoffAfter(c.server.policy(), 4).Round(time.Second); got != time.Second {
+				t.Errorf("%+v: a timeout is retried after %v; want 1s", test, got)
+			}
 		})
 	}
 }

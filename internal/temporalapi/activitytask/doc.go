@@ -74,7 +74,8 @@
 //   - An activity that was requeued keeps one unit. With that mark, attempts that the server allows beyond the
 //     configured ones are requeues. Without it, an operator has added them.
 //   - 1073741824 (2^30) stands for "no maximum" once an attempt was requeued, because 0 cannot count. A maximum of
-//     1073741827 attempts in Temporal's UI is no maximum, and three requeues.
+//     1073741827 attempts in Temporal's UI is no maximum, and three requeues. A higher configured maximum, such as
+//     math.MaxInt32, counts as none.
 //   - A maximum interval that a worker has lowered ends in 1 ns, like 4.000000001s. The header has the configured one.
 //
 // # Side effects of requeues
