@@ -144,10 +144,12 @@ func TestRequeues_keep_options_that_stand_for_no_limit(t *testing.T) {
 		{attempts: 2e9, startToClose: time.Hour, maxInterval: time.Hour},
 		{attempts: math.MaxInt32 - 1, startToClose: time.Hour, maxInterval: time.Hour},
 		{attempts: math.MaxInt32, startToClose: time.Hour, maxInterval: time.Hour},
+		{attempts: 3, startToClose: century, maxInterval: time.Hour},
+		{attempts: 3, startToClose: time.Hour, maxInterval: math.MaxInt64},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			scheduled := options{startToClose: test.startToClose, attempts: test.attempts}
-			f := &fakeServer{t: t, began: time.Now(), options: scheduled, initialInterval: time.Second, maxInterval: test.maxInterval}
+			f := &fakeServer{t: t, began: time.Now(), options: scheduled, initialInterval: time.Second, maxInterval: min(test.maxInterval, century)}
 			call := Call{Known: true, Attempts: test.attempts, MaxInterval: test.maxInterval}
 			for requeues := range int32(3) {
 				c, ctx := Begin(t.Context(), activity.Info{TaskToken: f.dispatch(requeues+1, &call)}, call)

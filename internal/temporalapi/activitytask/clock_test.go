@@ -21,6 +21,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
+// century is the value at which Temporal caps durations.
+const century = 100 * 365 * 24 * time.Hour
+
 // fakeServer has the options of one activity, whose attempt began when it was made. Package e2e tests the
 // same on a real server, for as long as real time allows.
 type fakeServer struct {
@@ -57,7 +60,7 @@ func (f *fakeServer) UpdateActivityOptions(
 		f.maxInterval = r.GetActivityOptions().GetRetryPolicy().GetMaximumInterval().AsDuration()
 	}
 	if slices.Contains(fields, "start_to_close_timeout") {
-		o.startToClose = r.GetActivityOptions().GetStartToCloseTimeout().AsDuration()
+		o.startToClose = min(r.GetActivityOptions().GetStartToCloseTimeout().AsDuration(), century)
 	}
 	if slices.Contains(fields, "schedule_to_close_timeout") {
 		o.scheduleToClose = r.GetActivityOptions().GetScheduleToCloseTimeout().AsDuration()

@@ -72,7 +72,8 @@
 //   - Workers lengthen start-to-close in units of 100 ms + 1 ns. People type whole milliseconds, so the nanoseconds
 //     of a timeout are the number of units to take back. 1m0.300000003s is one minute and three units.
 //   - An activity that was requeued keeps one unit. With that mark, attempts that the server allows beyond the
-//     configured ones are requeues. Without it, an operator has added them.
+//     configured ones are requeues. Without it, an operator has added them. The server caps a timeout at 100 years,
+//     so one that long cannot keep a unit, and always counts as marked.
 //   - 1073741824 (2^30) stands for "no maximum" once an attempt was requeued, because 0 cannot count. A maximum of
 //     1073741827 attempts in Temporal's UI is no maximum, and three requeues. A higher configured maximum, such as
 //     math.MaxInt32, counts as none.

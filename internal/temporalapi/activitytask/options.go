@@ -18,6 +18,9 @@ type options struct {
 // milliseconds and each unit adds one nanosecond, so the leftover nanoseconds of a timeout count its units.
 const unit = 100*time.Millisecond + time.Nanosecond
 
+// maxDuration is the value at which the server caps timeouts and retry intervals.
+const maxDuration = 100 * 365 * 24 * time.Hour
+
 // unitsIn returns how many units cover a duration.
 func unitsIn(d time.Duration) int64 { return int64((d + unit - 1) / unit) }
 
