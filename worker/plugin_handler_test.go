@@ -1,10 +1,12 @@
 package worker_test
 
 import (
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/alicebob/miniredis/v2"
 
@@ -114,4 +116,26 @@ func TestReadyz_needs_the_config_server_and_most_lock_masters(t *testing.T) {
 
 	configs.Close()
 	awaitOutage(t, plugin)
+}
+
+// One of three lock masters has hung since before the worker started. Kubernetes gives a probe 1 s by default.
+func TestReadyz_does_not_wait_for_a_lock_master_that_is_down(t *testing.T) {
+	t.Parallel()
+	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	testinfra.Must(t, err)
+	defer silent.Close()
+	o := optionsFor(mini.Start(t).Addr())
+	o.LockURLs = append(urlsOf([]*miniredis.Miniredis{mini.Start(t), mini.Start(t)}), "redis://"+silent.Addr().String())
+	o.LockQuarantine, o.StartTimeout = noQuarantine, 2*time.Second
+	plugin := newPlugin(t, o)
+	startWorker(t, plugin)
+	_, masters, err := plugin.Conns(t.Context())
+	testinfra.Must(t, err)
+	awaitHealth(t, redisstate.HealthDown, masters[2].Health())
+
+	watch := testinfra.StartStopwatch(t)
+	wantStatus(t, plugin, "/readyz", http.StatusOK)
+	if took := watch.Elapsed(); took > time.Second {
+		t.Errorf("the probe took %v; want under 1s", took)
+	}
 }
