@@ -4,7 +4,9 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +15,9 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/locking"
 )
 
 // Server 1.32 validates the whole retry policy when an update changes a part of it. The hook responds as it does.
@@ -39,4 +44,26 @@ func TestActivityWithOneAttemptAndInvalidIntervalsIsRequeued(t *testing.T) {
 	s.untilPending(ctx, t, run, "the attempt was requeued", pastAttempt(1))
 	must(t, lease.Release(ctx))
 	code.wantRuns(ctx, t, run, 1)
+}
+
+type busyError struct{}
+
+func (busyError) Error() string { return "busy" }
+func (busyError) Unwrap() error { return locking.ErrNotAcquired }
+
+// The first attempt is an eager task, for which the SDK's info has no retry policy.
+func TestErrorThatThePolicyListsAsNonRetryableIsNotRetried(t *testing.T) {
+	t.Parallel()
+	s := newSetup(t, redistest.Shared(t).URL())
+	var runs atomic.Int32
+	s.serve(t, sdkworker.Options{}, func(context.Context) error {
+		runs.Add(1)
+		return busyError{}
+	})
+	options := attempts(3)
+	options.RetryPolicy.NonRetryableErrorTypes = []string{"busyError"}
+	err := s.run(testContext(t), t, callActivities, calls{Options: options})
+	if app, ok := errors.AsType[*temporal.ApplicationError](err); !ok || app.Type() != "busyError" || runs.Load() != 1 {
+		t.Errorf("got %v after %d runs; want a busyError after 1", err, runs.Load())
+	}
 }
