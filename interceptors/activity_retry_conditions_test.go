@@ -82,7 +82,6 @@ func secondAttempt(t *testing.T, server *retryServer, changes ...attemptChange) 
 	service := func() workflowservice.WorkflowServiceClient { return server }
 	a.clock, _ = activitytask.Begin(t.Context(), a.info, activitytask.Call{Known: true, Attempts: retryAttempts, Service: service})
 	a.waiter.watcher = activitytask.NewWatcher(server, a.info)
-	a.leave = func() {}
 	monitors{}.attach(a)
 	for _, change := range changes {
 		change(a)

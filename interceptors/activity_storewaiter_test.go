@@ -72,7 +72,6 @@ func TestWatchLine_leaves_the_code_its_whole_heartbeat_timeout(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			a, sdk := attemptOf(t, Options{}), new(heartbeatCounter)
-			a.leave = func() {}
 			a.waiter.heartbeats = newHeartbeater(sdk, a.clock, activity.Info{HeartbeatTimeout: time.Minute})
 			for range 3 {
 				end := storeWaiter{waiter: a.waiter, code: ctx}.watchLine()
@@ -144,7 +143,6 @@ func TestStatus_is_not_PAUSED_after_a_store_call_has_given_up(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a, host := attemptOf(t, Options{}), new(recordingHost)
-			a.leave = func() {}
 			a.sdk, a.res.Publisher = new(heartbeatCounter), host
 			a.info.WorkflowExecution.ID, a.policy.Status, a.codeStarted = "order", On, true
 			for range test.outages {
