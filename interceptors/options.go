@@ -44,7 +44,7 @@ type Options struct {
 	// because workflow code calls it too.
 	WorkflowID func(temporalWorkflowID string) string
 	// RetryDelay is the mean delay before a requeued attempt is retried, unless it has already waited that long in
-	// the worker, or is requeued until its turn. The delay varies randomly by 50% either way, and grows with the
+	// the worker, or is requeued until its turn. The delay varies randomly by 25% either way, and grows with the
 	// attempts to 5 times this value. At least 10 ms. Defaults to 1 s.
 	RetryDelay time.Duration
 	// Pause controls how activities wait while Redis is unavailable. Defaults to all steps on.
