@@ -141,7 +141,7 @@ package interceptors
 //	host.go                          what the interceptors need from package worker
 //	header*.go                       what a workflow sends with an activity
 //	workflow_*.go                    workflow code; WithLock is in workflow_named.go, and WithConfig in workflow_with.go
-//	ending.go                        the final event of a run
+//	workflow_end.go, ending.go       the final event of a run
 //	activity_*.go                    what runs around an activity's code
 //	errortypes.go                    the types of the errors that Temporal gets
 //	namespace.go                     handles a worker whose Temporal namespace is not the plugin's

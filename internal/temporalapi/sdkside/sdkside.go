@@ -5,6 +5,8 @@
 //
 //	workflow code -> the plugin -> the worker's interceptors -> the client's interceptors -> First -> the SDK
 //
+// A workflow's result takes the same path, so that position also sees it as history will record it.
+//
 // If only the worker has the plugin, the client's interceptors are between First and the SDK.
 //
 // internals.go and failures.go rely on details that the SDK does not document. TestOwnInterceptor* and
@@ -21,7 +23,10 @@ import (
 // Outbound is an interceptor of the calls that workflow code makes to the SDK.
 type Outbound = interceptor.WorkflowOutboundInterceptor
 
-// First reserves the position next to the SDK for Insert. Put it at the front of the interceptors of a client, worker
+// Inbound is an interceptor of the calls that the SDK makes to workflow code.
+type Inbound = interceptor.WorkflowInboundInterceptor
+
+// First reserves the position next to the SDK. Put it at the front of the interceptors of a client, worker
 // or replayer. It does nothing by itself. If a chain has it several times, only the first occurrence counts.
 var First interceptor.Interceptor = new(first)
 
@@ -36,19 +41,24 @@ type inbound struct {
 	run *workflow.Info
 }
 
-// positions maps a run's *workflow.Info to the position that First has reserved, so that Insert can find it. An entry
-// exists only while the run's interceptors are in Init. The map is global because Init gets no context.
+// positions maps a run's *workflow.Info to the position that First has reserved, so that Insert and InsertInbound can
+// find it. An entry exists only while the run's interceptors are in Init. The map is global because Init gets no context.
 var positions sync.Map
 
-type position = interceptor.WorkflowOutboundInterceptorBase
+// position is where First stands in the two chains of a run.
+type position struct {
+	in  *inbound
+	out interceptor.WorkflowOutboundInterceptorBase
+}
 
 func (i *inbound) Init(next Outbound) error {
-	reserved := &position{Next: next}
+	reserved := &position{in: i}
+	reserved.out.Next = next
 	if _, hasOne := positions.LoadOrStore(i.run, reserved); hasOne {
 		return i.Next.Init(next)
 	}
 	defer positions.Delete(i.run)
-	return i.Next.Init(reserved)
+	return i.Next.Init(&reserved.out)
 }
 
 // Insert puts the result of wrap into a chain, and returns that chain. Its position is the one that First has reserved,
@@ -59,6 +69,17 @@ func Insert(run *workflow.Info, chain Outbound, wrap func(next Outbound) Outboun
 	if !isReserved {
 		return wrap(chain)
 	}
-	reserved.Next = wrap(reserved.Next)
+	reserved.out.Next = wrap(reserved.out.Next)
+	return chain
+}
+
+// InsertInbound is Insert for the inbound chain. The result of wrap must not depend on a call of its own Init.
+func InsertInbound(run *workflow.Info, chain Inbound, wrap func(next Inbound) Inbound) Inbound {
+	found, _ := positions.Load(run)
+	reserved, isReserved := found.(*position)
+	if !isReserved {
+		return wrap(chain)
+	}
+	reserved.in.Next = wrap(reserved.in.Next)
 	return chain
 }

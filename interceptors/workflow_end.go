@@ -1,0 +1,52 @@
+package interceptors
+
+import (
+	"go.temporal.io/sdk/interceptor"
+	"go.temporal.io/sdk/workflow"
+)
+
+// endReporter publishes the final status of a run. It surrounds the program's interceptors, because they may reject
+// the run, recover its panic, replace its error, or keep working after its code. It must not affect the workflow's
+// commands.
+type endReporter struct {
+	interceptor.WorkflowInboundInterceptorBase
+	run *workflowInbound
+}
+
+// ExecuteWorkflow runs the workflow, and publishes the final status when the server has recorded it.
+func (e *endReporter) ExecuteWorkflow(ctx workflow.Context, in *interceptor.ExecuteWorkflowInput) (any, error) {
+	run, info := e.run, e.run.info
+	returned := false
+	if run.worker.options.PanicsFail {
+		defer func() {
+			if returned {
+				return
+			}
+			cause := recover()
+			if cause == nil { // this coroutine did not panic; the SDK is shutting it down
+				publishEnd(run.worker, info, codeEnd{how: interrupted, runCreated: run.created()})
+				return
+			}
+			publishEnd(run.worker, info, codeEnd{how: panicked, runCreated: run.created()})
+			panic(cause)
+		}()
+	}
+
+	result, err := e.Next.ExecuteWorkflow(ctx, in)
+	returned = true
+	run.results.publishReady(ctx) // the results of activities have to precede the run's final status
+	announce := func(ctx workflow.Context) {
+		if !workflow.IsReplaying(ctx) {
+			run.noteReset(ctx)
+			publishEnd(run.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err, run.reasonOf), runCreated: run.created()})
+		}
+	}
+	// If only the worker has the plugin, the client's interceptors are still outside this one. If one of them has wrapped
+	// the whole workflow in a hold, publish the final status only after the release, which may take long.
+	if around := scopeOf(ctx).outermost(); around != nil && !around.hasEnded {
+		around.afterRelease = announce
+	} else {
+		announce(ctx)
+	}
+	return result, err
+}
