@@ -150,3 +150,18 @@ func TestHasScheduleToStart_ignores_the_default_of_the_server(t *testing.T) {
 		t.Error("got a timeout without a server")
 	}
 }
+
+func TestRetry_keeps_its_heartbeat_timeout_while_updates_are_throttled(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const heartbeat = 3 * time.Second
+		f := &fakeServer{t: t, began: time.Now(), options: options{startToClose: time.Hour, attempts: 3}}
+		f.rejection = serviceerror.NewResourceExhausted(enumspb.RESOURCE_EXHAUSTED_CAUSE_RPS_LIMIT, "namespace rate limit exceeded")
+		token := f.dispatch(2, nil)
+		clockOf(token).task.heartbeat = heartbeat
+		Begin(t.Context(), activity.Info{TaskToken: token}, Call{Known: true, Attempts: 3})
+		if took := time.Since(f.began); took > heartbeat/5 {
+			t.Errorf("the retry starts after %v; want at most %v", took, heartbeat/5)
+		}
+	})
+}
