@@ -30,18 +30,19 @@ type Registry interface {
 // Register registers the plugin's activities on a worker. The plugin calls it. Call it yourself
 // in a test environment without the plugin.
 func Register(r Registry) {
-	r.RegisterActivityWithOptions(pinConfigs, options(PinConfigsName))
-	r.RegisterActivityWithOptions(deleteConfigs, options(DeleteConfigsName))
-	r.RegisterActivityWithOptions(extendConfigs, options(ExtendConfigsName))
-	r.RegisterActivityWithOptions(holdStep, options(hold.AcquireActivity))
-	r.RegisterActivityWithOptions(holdStep, options(hold.ReleaseActivity))
-	r.RegisterActivityWithOptions(holdStep, options(hold.AwaitActivity))
+	// The SDK redirects any activity that has the name of one of these Go functions, so the names must be unusual.
+	r.RegisterActivityWithOptions(temporalRedisPin, options(PinConfigsName))
+	r.RegisterActivityWithOptions(temporalRedisDelete, options(DeleteConfigsName))
+	r.RegisterActivityWithOptions(temporalRedisExtend, options(ExtendConfigsName))
+	r.RegisterActivityWithOptions(temporalRedisHold, options(hold.AcquireActivity))
+	r.RegisterActivityWithOptions(temporalRedisHold, options(hold.ReleaseActivity))
+	r.RegisterActivityWithOptions(temporalRedisHold, options(hold.AwaitActivity))
 }
 
-// holdStep is a placeholder that is registered for the activities of RunLocked and RunLimited. The plugin's interceptor
-// does the work of those activities itself, so holdStep runs only on a worker without the plugin. The error is
+// temporalRedisHold is a placeholder that is registered for the activities of RunLocked and RunLimited. The plugin's
+// interceptor does the work of those activities itself, so this runs only on a worker without the plugin. The error is
 // retryable, since the retry may reach a worker that has the plugin.
-func holdStep(context.Context) error {
+func temporalRedisHold(context.Context) error {
 	return fmt.Errorf("activities: RunLocked or RunLimited: %w", ErrNoPlugin)
 }
 
@@ -74,7 +75,7 @@ func withTimeout(ctx workflow.Context) workflow.Context {
 	return workflow.WithActivityOptions(ctx, o)
 }
 
-func pinConfigs(ctx context.Context, ids []string) ([]redisstate.Ref, error) {
+func temporalRedisPin(ctx context.Context, ids []string) ([]redisstate.Ref, error) {
 	store, err := Store(ctx)
 	if err != nil {
 		return nil, err
@@ -95,7 +96,7 @@ func pinConfigs(ctx context.Context, ids []string) ([]redisstate.Ref, error) {
 	return refs, nil
 }
 
-func deleteConfigs(ctx context.Context, ids []string) (int, error) {
+func temporalRedisDelete(ctx context.Context, ids []string) (int, error) {
 	store, err := Store(ctx)
 	if err != nil {
 		return 0, err
