@@ -166,3 +166,24 @@ func TestStatus_is_not_PAUSED_after_a_store_call_has_given_up(t *testing.T) {
 		})
 	}
 }
+
+// replyError is an error reply of Redis.
+type replyError string
+
+func (e replyError) Error() string { return string(e) }
+func (replyError) RedisError()     {}
+
+func TestFailedByOutage_counts_a_rejected_login_that_the_probes_miss(t *testing.T) {
+	t.Parallel()
+	for reply, want := range map[replyError]bool{
+		"WRONGPASS invalid username-password pair or user is disabled.": true,
+		"NOPERM No permissions to access a key":                         false,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			err := fmt.Errorf("%w: %w", redisstate.ErrDenied, reply)
+			if got := (storeWaiter{waiter: attemptOf(t, Options{}).waiter}).failedByOutage(t.Context(), err); got != want {
+				t.Errorf("%s: got an outage: %t; want %t", reply, got, want)
+			}
+		})
+	}
+}
