@@ -70,7 +70,7 @@ func newHarness(t testing.TB, o Options) *harness {
 		private.Of(publisher).Memory.Stop()
 	}
 
-	h.worker = h.forWorker(o.Worker)
+	h.worker = cancelLeftovers(t, h.forWorker(o.Worker), cmp.Or(o.Plugin.FlushTimeout, closeTimeout))
 	return h
 }
 

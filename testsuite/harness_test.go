@@ -22,6 +22,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/testsuite"
+	"github.com/compozy/temporal-redis/worker"
 )
 
 func TestMain(m *testing.M) { leak.Main(m) }
@@ -159,4 +160,41 @@ func TestNil_registry_is_replaced_by_a_new_one(t *testing.T) {
 	if got := response.Body.String(); !strings.Contains(got, "redis_cache_hits") || strings.Contains(got, "go_goroutines") {
 		t.Errorf("got %.200q; want only the plugin's metrics", got)
 	}
+}
+
+// outliveWorkflow runs an activity under a lock that cancels its workflow, and then calls rest. The activity sends no
+// heartbeat, so it does not learn of that cancellation.
+func outliveWorkflow(t *testing.T, env *testsuite.WorkflowEnvironment, rest func(context.Context)) {
+	t.Helper()
+	env.RegisterActivityWithOptions(func(ctx context.Context) error {
+		env.CancelWorkflow()
+		rest(ctx)
+		return nil
+	}, activity.RegisterOptions{Name: "act"})
+	env.ExecuteWorkflow(runCritical)
+	if err := env.GetWorkflowError(); !temporal.IsCanceledError(err) {
+		t.Errorf("got %v; want a cancellation", err)
+	}
+}
+
+func TestActivity_that_outlives_its_canceled_workflow_fails_no_test(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{FlushTimeout: time.Second, DrainTimeout: time.Millisecond}})
+	outliveWorkflow(t, env, func(ctx context.Context) {
+		<-ctx.Done()
+		<-time.After(50 * time.Millisecond) // its cleanup outlasts DrainTimeout
+	})
+}
+
+func TestActivity_that_finishes_while_the_environment_closes_is_not_canceled(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{FlushTimeout: 3 * time.Second}})
+	outliveWorkflow(t, env, func(ctx context.Context) {
+		<-t.Context().Done()
+		select {
+		case <-ctx.Done():
+			t.Error("the activity was canceled")
+		case <-time.After(100 * time.Millisecond):
+		}
+	})
 }
