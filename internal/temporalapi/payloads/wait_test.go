@@ -3,6 +3,7 @@ package payloads
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"go.temporal.io/sdk/converter"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -194,5 +196,40 @@ func TestStore_retries_only_a_few_payloads_of_one_request_at_a_time(t *testing.T
 		if err := <-result; err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestStore_warns_once_of_payloads_that_it_keeps_resending(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(testContext(t))
+	d, log := newPartialOutage(t), new(telemetrytest.Log)
+	d.options.Logger, d.longWait = slog.New(slog.NewTextHandler(log, nil)), time.Millisecond
+	d.history.takeInOutage(ctx, routeOf(ctx, order.Target), roomInHistory)
+	var writes sync.WaitGroup
+	defer writes.Wait()
+	defer cancel()
+	for _, payload := range []*commonpb.Payload{payloadOf(1), payloadOf(2)} {
+		rejected, _ := d.reject(payload)
+		writes.Go(func() { _, _ = d.storeOne(ctx, order, payload) })
+		testinfra.EventuallyContext(ctx, t, "the payload is retried", func() bool { return rejected.Load() > 4 })
+	}
+	warnings := func() int { return strings.Count(log.String(), "write_timeout") }
+	testinfra.EventuallyContext(ctx, t, "a warning names the remedy", func() bool { return warnings() > 0 })
+	if got := warnings(); got != 1 {
+		t.Errorf("got %d warnings; want 1", got)
+	}
+}
+
+func TestStore_does_not_blame_the_network_in_an_outage(t *testing.T) {
+	t.Parallel()
+	ctx, master, log := testContext(t), mini.Start(t), new(telemetrytest.Log)
+	d := newDriver(t, redisstate.Options{URL: "redis://" + master.Addr(), MaxRetries: -1})
+	d.options.Logger = slog.New(slog.NewTextHandler(log, nil))
+	master.Close()
+	conn, _, err := d.connect(ctx)
+	testinfra.Must(t, err)
+	testinfra.EventuallyContext(ctx, t, "the outage is known", func() bool { return !conn.Health().Available() })
+	if d.warnOfLongWait(conn, 1); log.String() != "" {
+		t.Errorf("got the log %q; want none", log.String())
 	}
 }
