@@ -7,7 +7,7 @@ import (
 	"go.temporal.io/sdk/temporal"
 )
 
-func TestDelayIfRequeued_looks_through_retryable_errors(t *testing.T) {
+func TestAsRequeue_looks_through_retryable_errors(t *testing.T) {
 	t.Parallel()
 	requeue := temporal.NewApplicationErrorWithOptions("", LockContended, temporal.ApplicationErrorOptions{NonRetryable: true, NextRetryDelay: time.Second})
 	for name, test := range map[string]struct {
@@ -20,7 +20,7 @@ func TestDelayIfRequeued_looks_through_retryable_errors(t *testing.T) {
 		"in a non-retryable type":  {err: temporal.NewApplicationErrorWithCause("", "Busy", requeue)},
 		"without a delay":          {err: temporal.NewNonRetryableApplicationError("", LockContended, nil)},
 	} {
-		if _, got := delayIfRequeued(test.err, &temporal.RetryPolicy{NonRetryableErrorTypes: []string{"Busy"}}); got != test.want {
+		if _, got := asRequeue(test.err, &temporal.RetryPolicy{NonRetryableErrorTypes: []string{"Busy"}}); got != test.want {
 			t.Errorf("%s: got %t; want %t", name, got, test.want)
 		}
 	}

@@ -3,9 +3,11 @@ package testsuite_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -197,4 +199,30 @@ func TestActivity_that_finishes_while_the_environment_closes_is_not_canceled(t *
 		case <-time.After(100 * time.Millisecond):
 		}
 	})
+}
+
+func TestHoldLock_counts_against_schedule_to_close(t *testing.T) {
+	t.Parallel()
+	const timesOut = `activity error \(type: act, .*\(type: ScheduleToClose\)`
+	for name, test := range map[string]struct {
+		timeout, heldFor time.Duration
+		want             string // a pattern for the end of the error
+	}{
+		"just in time":    {timeout: 10 * time.Second, heldFor: 10*time.Second - time.Millisecond, want: "<nil>"},
+		"within LockWait": {timeout: 10 * time.Second, heldFor: time.Hour, want: timesOut},
+		"after LockWait":  {timeout: 2 * time.Minute, heldFor: time.Hour, want: timesOut + `.*\(type: LockContended, retryable: true\)`},
+	} {
+		env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+		env.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "act"})
+		env.RegisterDelayedCallback(env.HoldLock("acme"), test.heldFor)
+		began := env.Now()
+		env.ExecuteWorkflow(func(ctx workflow.Context) error {
+			ctx = interceptors.WithLock(workflow.WithScheduleToCloseTimeout(ctx, test.timeout), "acme")
+			return workflow.ExecuteActivity(ctx, "act").Get(ctx, nil)
+		})
+		got, took := fmt.Sprint(env.GetWorkflowError()), env.Now().Sub(began).Round(10*time.Millisecond)
+		if !regexp.MustCompile(test.want+"$").MatchString(got) || took != test.timeout {
+			t.Errorf("%s: got %s after %v; want %s after %v", name, got, took, test.want, test.timeout)
+		}
+	}
 }

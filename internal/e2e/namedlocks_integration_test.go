@@ -7,9 +7,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
@@ -18,6 +21,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/testsuite"
 )
 
 func pay(ctx workflow.Context, p payment) error {
@@ -135,4 +139,31 @@ func TestNamedLockThatIsInvalidReplays(t *testing.T) {
 	must(t, err)
 	replayer.RegisterWorkflow(pay)
 	must(t, replayer.ReplayWorkflowHistory(quiet, s.history(ctx, t, run)))
+}
+
+// chainOf returns the types of the errors that a workflow's error wraps.
+func chainOf(err error) (chain []string) {
+	for err = errors.Unwrap(err); err != nil; err = errors.Unwrap(err) {
+		chain = append(chain, fmt.Sprintf("%T", err))
+	}
+	return chain
+}
+
+func TestWaitTimesOutInATestEnvironmentAsOnARealWorker(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	s.serve(t, sdkworker.Options{}, succeed)
+	s.hold(ctx, t, s.queue)
+	call := calls{Lock: s.queue}
+	call.Options.ScheduleToCloseTimeout = 2 * time.Second
+	want := s.run(ctx, t, callActivities, call)
+
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	env.RegisterActivityWithOptions(succeed, activity.RegisterOptions{Name: "act"})
+	env.RegisterDelayedCallback(env.HoldLock(call.Lock), time.Hour)
+	env.ExecuteWorkflow(callActivities, call)
+	if got := env.GetWorkflowError(); !slices.Equal(chainOf(got), chainOf(want)) {
+		t.Errorf("got %v; want %v", got, want)
+	}
 }
