@@ -6,7 +6,7 @@
 //	start-to-close      is longer by all waits
 //	schedule-to-close   is longer by the waits for Redis
 //	maximum attempts    is higher by the attempts that were requeued
-//	maximum interval    is lower after a requeue, so that requeues do not lengthen the backoff (backoff.go)
+//	maximum interval    is lower after a requeue, so that requeues do not lengthen the backoff
 //
 // The Clock asks only when a timeout on the server is about to expire, so most waits need no request.
 //
@@ -67,7 +67,8 @@
 //
 // # The odd numbers
 //
-// An operator may change the same options, and the server does not record who did. So the values encode it:
+// An operator may change the same options, and the server does not record who did. So the values encode it
+// (encoding.go):
 //
 //   - Workers lengthen start-to-close in units of 100 ms + 1 ns. People type whole milliseconds, so the nanoseconds
 //     of a timeout are the number of units to take back. 1m0.300000003s is one minute and three units.
@@ -107,7 +108,7 @@
 // # Files
 //
 // clock.go has the states and the timer, clock_requests.go and clock_requeue.go the requests, and timeouts.go the
-// arithmetic. slots.go wraps the worker's slot supplier, so that attempts that wait do not count against it. polls.go
+// deadlines. slots.go wraps the worker's slot supplier, so that attempts that wait do not count against it. polls.go
 // wraps it again, so that a stop loses no task.
 //
 // # Not for
