@@ -18,30 +18,42 @@ import (
 // overwrite finishes the writes whose ids had content before. It sends three pipelines: beforeReplacing, replace and
 // afterReplacing queue their commands. An empty pipeline takes no round trip.
 func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) error {
-	var unchanged []*configWrite
-	var replacements []*replacement
+	var unchanged, replacements []*replacement
 	for _, w := range writes {
 		old, existed := cw.oldValue(w)
 		if !existed {
 			continue
 		}
+		r := &replacement{configWrite: w, old: old}
 		if cw.isUpToDate(old, w) {
-			unchanged = append(unchanged, w)
+			unchanged = append(unchanged, r)
 			continue
 		}
-		replacements = append(replacements, &replacement{configWrite: w, old: old})
+		replacements = append(replacements, r)
 	}
 
 	err := cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
-		for _, w := range unchanged {
-			extendKey(ctx, p, cw.space.Config(w.Ref.ID), w.value.TTL)
+		for _, r := range unchanged {
+			name := cw.space.Config(r.Ref.ID)
+			extendKey(ctx, p, name, r.value.TTL)
+			r.oldLeft = p.PTTL(ctx, name)
 		}
 		for _, r := range replacements {
 			cw.beforeReplacing(ctx, p, r)
 		}
 	})
-	if err != nil || len(replacements) == 0 {
+	if err != nil {
 		return err
+	}
+	// An unchanged config has to be written after all if it expired before its TTL was extended. That is likely if a job
+	// saves it once per TTL.
+	for _, r := range unchanged {
+		if r.oldLeft.Val() == noSuchKey {
+			replacements = append(replacements, r)
+		}
+	}
+	if len(replacements) == 0 {
+		return nil
 	}
 
 	err = cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
@@ -60,7 +72,7 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 	})
 }
 
-// replacement is a write that changes the value stored under its id. The content may be the same,
+// replacement is a write to an id that already has a value. The content may be the same,
 // with only the workflow, TTL or encryption key changing.
 type replacement struct {
 	*configWrite

@@ -158,3 +158,27 @@ func TestSet_lists_an_extended_config_for_its_new_workflow_until_it_expires(t *t
 	setClockAhead(s, 99*time.Hour)
 	wantListed(t, s, "new", 1)
 }
+
+// A daily job saves the same prompt with a TTL of a day, so the key can expire between the two round trips of Set.
+func TestSet_saves_an_unchanged_config_that_expires_during_the_call(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	other := newStore(t, newClient(t, server), Options{NearCacheBytes: noNearCache})
+	entry := Entry{ID: "prompt", Workflow: "daily", Value: "text"}
+	save(t, other, entry)
+	server.FastForward(DefaultTTL - time.Millisecond)
+
+	client := newClient(t, server)
+	watchPipelines(client, func(number int, _ []redis.Cmder) {
+		if number == 2 {
+			server.FastForward(2 * time.Millisecond)
+		}
+	})
+	refs := save(t, newStore(t, client, Options{}), entry)
+
+	must(t, errorOf(other.Get(t.Context(), refs[0].Key())))
+	wantListed(t, other, "daily", 1)
+	if got := server.TTL(other.space.Config("prompt")); got != DefaultTTL {
+		t.Errorf("got the TTL %v; want %v", got, DefaultTTL)
+	}
+}
