@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -69,12 +70,13 @@ func TestLock_needs_no_more_permissions_than_the_docs_say(t *testing.T) {
 			first := acquire(t, open(longLeases), "r")
 			next := startWaiter(t, open(longLeases), "r")
 			must(t, first.Renew(t.Context()))
-			must(t, first.manager.Raise(t.Context(), "r", first.Fence()+1))
+			aDayAhead := first.Fence() + uint64((24 * time.Hour).Microseconds())
+			must(t, first.manager.Raise(t.Context(), "r", aDayAhead))
 			release(t, first)
 			must(t, <-next)
 
 			last := acquire(t, first.manager, "r")
-			wantHigherFence(t, last.Fence(), first.Fence()+1)
+			wantHigherFence(t, last.Fence(), aDayAhead)
 			release(t, last)
 
 			permit := acquire(t, first.manager, "r", WithPlaces(1))

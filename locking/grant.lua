@@ -6,7 +6,7 @@
 -- KEYS[3]   the copy of its last grant
 -- ARGV[1]   the value that the request has tried to store
 -- ARGV[2]   the proposed fencing token
--- ARGV[3]   the TTL of the counter and the copy, in seconds
+-- ARGV[3]   the TTL of the copy, and of a counter that is not ahead of the clock, in seconds
 --
 -- A request that will take any permit of a limit also has these:
 --
@@ -30,8 +30,7 @@ local wanted, proposedFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
 
 -- A fencing token is at least the clock in microseconds, so it increases even if the counter is lost. The caller
 -- proposes its estimate of the clock, so that all masters issue the same token. It may lag by at most 0.1 s.
-local function lowestFence()
-	local time = redis.call('TIME')
+local function lowestFence(time)
 	local clock = time[1] * 1e6 + time[2]
 	if clock - proposedFence > 1e5 then
 		return time[1] .. string.sub('00000' .. time[2], -6) -- as text, because Lua prints only 14 digits
@@ -39,12 +38,23 @@ local function lowestFence()
 	return proposedFence
 end
 
+-- An expired counter restarts at the clock, so a counter that is ahead is kept until the clock has passed it. A counter
+-- of 2^53 or more makes each request fail, so it expires as usual.
+local function counterTTL(fence, time)
+	local secondsAhead = fence / 1e6 - time[1]
+	if secondsAhead < 1 or fence >= 2 ^ 53 then
+		return historyTTL
+	end
+	return historyTTL + math.floor(secondsAhead)
+end
+
 local function grant()
-	local fence = lowestFence()
+	local time = redis.call('TIME')
+	local fence = lowestFence(time)
 	if redis.call('ZADD', counter, 'GT', 'CH', fence, 'm') == 0 then -- the counter is ahead of the clock
 		fence = redis.call('ZINCRBY', counter, '1', 'm')
 	end
-	redis.call('EXPIRE', counter, historyTTL)
+	redis.call('EXPIRE', counter, counterTTL(tonumber(fence), time))
 	return {'granted', fence, redis.call('SET', copy, wanted, 'EX', historyTTL, 'GET') or ''}
 end
 

@@ -214,7 +214,7 @@ func (l *masterLock) extendHistory(ctx context.Context, client redis.UniversalCl
 	defer cancel()
 	pipe := client.Pipeline()
 	pipe.Expire(ctx, l.keys.grant, historyTTL)
-	pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // Manager.Raise may have set a longer TTL
+	pipe.ExpireGT(ctx, l.keys.fence, historyTTL) // a counter that is ahead of the clock has a longer TTL
 	_, _ = pipe.Exec(ctx)                        // the lease is valid even if this fails
 }
 

@@ -2,7 +2,7 @@ package locking
 
 import (
 	"context"
-	_ "embed" // for the Lua script
+	_ "embed" // for the Lua scripts
 	"errors"
 	"hash/fnv"
 	"slices"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
@@ -233,18 +234,16 @@ func (q *quorum) proposeFence() uint64 {
 	return q.latestClock()
 }
 
+//go:embed raise.lua
+var raiseSource string
+
+var raiseScript = redis.NewScript(raiseSource)
+
 // raise makes the next fencing tokens of a resource higher than the given one.
 func (q *quorum) raise(ctx context.Context, k lockKeys, fence uint64) error {
-	// An expired counter restarts at the current time. So if the token is ahead of the clock, extend the counter's TTL
-	// by the difference, or later tokens could be lower.
-	ahead := max(time.Until(time.UnixMicro(int64(fence))), 0)
-	ttl := historyTTL + ahead
 	r := q.ask(ctx, func(ctx context.Context, i int) error {
-		pipe := q.masters[i].client.Pipeline()
-		pipe.ZAddGT(ctx, k.fence, redis.Z{Score: float64(fence), Member: fenceMember})
-		pipe.Expire(ctx, k.fence, ttl)
-		_, err := pipe.Exec(ctx)
-		return wrap("locking: raise the fencing token", err)
+		err := raiseScript.Run(ctx, q.masters[i].client, []string{k.fence}, fence, int(historyTTL.Seconds())).Err()
+		return wrap("locking: raise the fencing token", rediserr.NameCommand(err, raiseSource))
 	})
 	return r.err()
 }

@@ -171,7 +171,8 @@ func (l *quorumLock) agreeOnFence(ctx context.Context) (uint64, error) {
 	if fence >= maxFence {
 		return 0, errFenceRange
 	}
-	// After Manager.Raise, the counter may need a longer TTL than the grant has just set.
+	// A counter that is far ahead of the clock, as after Manager.Raise, is sent to all masters. A master that has lost it
+	// cannot recover it from the clock.
 	farAhead := fence >= l.latestClock()+uint64(historyTTL.Microseconds())
 	if storedBy < l.majority() || farAhead {
 		return fence, l.raise(ctx, l.keys, fence)
