@@ -3,6 +3,7 @@ package redisstate
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -154,5 +155,40 @@ func TestCache_callers_share_a_load_unless_they_cannot_decode_its_state(t *testi
 				t.Errorf("%T: got %d loads; want %d", codec, got, wantLoads)
 			}
 		})
+	}
+}
+
+// balance keeps its field private, and has its JSON methods on the pointer.
+type balance struct{ cents int }
+
+type balanceJSON struct{ Cents int }
+
+func (b *balance) MarshalJSON() ([]byte, error) { return json.Marshal(balanceJSON{b.cents}) }
+
+func (b *balance) UnmarshalJSON(text []byte) error {
+	var decoded balanceJSON
+	err := json.Unmarshal(text, &decoded)
+	b.cents = decoded.Cents
+	return err
+}
+
+// encoding/json does not call a pointer's MarshalJSON for a value, so hits lack the field. That needs the warning.
+func TestCache_warns_if_a_MarshalJSON_on_a_pointer_is_not_called(t *testing.T) {
+	t.Parallel()
+	type wallet struct{ Balance balance }
+	var log strings.Builder
+	o := quiet()
+	o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+
+	pointers := cacheWithLoad(t, o, func() *wallet { return &wallet{balance{cents: 500}} })
+	must(t, errorOf(pointers.Get(t.Context(), "a")))
+	if log.Len() > 0 {
+		t.Errorf("a cache of pointers logged %q; want nothing", log.String())
+	}
+
+	values := cacheWithLoad(t, o, func() wallet { return wallet{balance{cents: 500}} })
+	must(t, errorOf(values.Get(t.Context(), "a")))
+	if got := log.String(); !strings.Contains(got, "balance.cents") || !strings.Contains(got, "cache a pointer") {
+		t.Errorf("a cache of values logged %q; want a warning with the field and the remedy", got)
 	}
 }

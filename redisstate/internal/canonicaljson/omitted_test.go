@@ -27,14 +27,16 @@ func TestOmittedField_names_only_fields_whose_content_is_lost(t *testing.T) {
 		row  row
 		want string
 	}{
-		"empty fields":                  {row: row{Totals: map[string][]*money{"a": {{}, nil}}, notes: []string{}}},
-		"types that marshal themselves": {row: row{At: time.Now(), Big: big.NewInt(7), Extra: time.Now()}},
-		"a protobuf message":            {row: row{Message: message}},
-		"an empty unexported map":       {row: row{seen: map[string]bool{}}},
-		"an unexported slice":           {row: row{notes: []string{"a"}}, want: "row.notes"},
-		"a tag":                         {row: row{Blocked: true}, want: "row.Blocked"},
-		"a second element in a map":     {row: row{Totals: map[string][]*money{"secret": {{}, {cents: 1}}}}, want: "money.cents"},
-		"structs in an interface":       {row: row{Extra: []money{{cents: 1}}}, want: "money.cents"},
+		"empty fields":                   {row: row{Totals: map[string][]*money{"a": {{}, nil}}, notes: []string{}}},
+		"types that marshal themselves":  {row: row{At: time.Now(), Big: big.NewInt(7), Extra: time.Now()}},
+		"a marshaler on the pointer":     {row: row{Extra: big.NewInt(7)}},
+		"a marshaler that is not called": {row: row{Extra: *big.NewInt(7)}, want: "Int.abs"},
+		"a protobuf message":             {row: row{Message: message}},
+		"an empty unexported map":        {row: row{seen: map[string]bool{}}},
+		"an unexported slice":            {row: row{notes: []string{"a"}}, want: "row.notes"},
+		"a tag":                          {row: row{Blocked: true}, want: "row.Blocked"},
+		"a second element in a map":      {row: row{Totals: map[string][]*money{"secret": {{}, {cents: 1}}}}, want: "money.cents"},
+		"structs in an interface":        {row: row{Extra: []money{{cents: 1}}}, want: "money.cents"},
 	} {
 		text, err := Marshal(test.row)
 		var decoded row
