@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -247,5 +249,32 @@ func TestNewCache_rejects_invalid_options_and_clients(t *testing.T) {
 	c := cacheOf(t, client, CacheOptions[parts]{Load: load}, quiet())
 	if _, err := c.Get(t.Context(), ""); !errors.Is(err, ErrInvalidKey) {
 		t.Errorf("empty id: got %v; want ErrInvalidKey", err)
+	}
+}
+
+// GetMany loads eight states at a time. It must not start all the others when its caller gives up.
+func TestCache_GetMany_starts_no_loads_after_a_cancellation(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var loads atomic.Int64
+	load := func(ctx context.Context, _ string) (parts, error) {
+		if loads.Add(1) == 8 {
+			cancel()
+		}
+		<-ctx.Done()
+		return parts{}, ctx.Err()
+	}
+	c := cacheOf(t, newClient(t, newServer(t)), CacheOptions[parts]{Load: load}, quiet())
+	var ids []string
+	for i := range 500 {
+		ids = append(ids, strconv.Itoa(i))
+	}
+
+	if _, err := c.GetMany(ctx, ids...); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v; want context.Canceled", err)
+	}
+	if n := loads.Load(); n != 8 {
+		t.Errorf("%d loads started; want 8", n)
 	}
 }
