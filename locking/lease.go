@@ -91,6 +91,9 @@ func (l *Lease) Context() context.Context { return l.ctx }
 // function to free its resources.
 func (l *Lease) Bind(ctx context.Context) (context.Context, context.CancelFunc) {
 	bound, cancel := context.WithCancelCause(ctx)
+	if ended := l.Err(); ended != nil {
+		cancel(ended) // AfterFunc would cancel it only later, on another goroutine
+	}
 	stop := context.AfterFunc(l.ctx, func() { cancel(context.Cause(l.ctx)) })
 	return bound, func() {
 		stop()

@@ -300,3 +300,16 @@ func TestRenew_with_a_late_reply_does_not_shorten_the_lease(t *testing.T) {
 		}
 	})
 }
+
+// Work under the bound context must not start if the lease is already lost.
+func TestBind_returns_a_canceled_context_for_a_lost_lease(t *testing.T) {
+	t.Parallel()
+	m, server := openEmbedded(t)
+	lease := acquire(t, m, "r")
+	server.FlushAll()
+	wantErr(t, lease.Renew(t.Context()), ErrNotHeld)
+
+	ctx, cancel := lease.Bind(t.Context())
+	defer cancel()
+	wantErr(t, context.Cause(ctx), ErrLost)
+}
