@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"time"
 )
 
 func TestCache_caches_again_immediately_after_a_rollback(t *testing.T) {
@@ -138,4 +139,13 @@ func TestCache_invalidates_each_of_several_states(t *testing.T) {
 		wantVersion("before Commit returns", 3) // the process may die here
 		return nil
 	}))
+}
+
+// Three times 100 years does not fit into a time.Duration.
+func TestCache_commits_with_a_ChangeTimeout_of_100_years(t *testing.T) {
+	t.Parallel()
+	c := cacheOf(t, newClient(t, newServer(t)), CacheOptions[parts]{Load: newRows().load, ChangeTimeout: 100 * 365 * 24 * time.Hour}, quiet())
+	changes := c.Changes()
+	changes.Invalidate("a")
+	must(t, changes.Commit(t.Context(), func(ctx context.Context) error { return ctx.Err() }))
 }
