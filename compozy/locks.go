@@ -62,9 +62,9 @@ func NewLockManager[L any](leases Leases, o LockOptions) *LockManager[L] {
 const noName = "lock:"
 
 // Acquire acquires the lock of a resource and renews it in the background until it is released, even if ctx is
-// canceled. A ttl below 1 s counts as 1 s; 0 means the manager's TTL. With several lock masters ttl is at most the
-// manager's quarantine, the time for which a restarted master grants no locks. The quarantine equals the manager's TTL
-// unless an option sets a longer one.
+// canceled. A ttl below 1 s counts as 1 s; 0 means the manager's TTL. So does a ttl above the manager's quarantine,
+// the time for which a restarted master grants no locks. With several lock masters, the quarantine equals the manager's
+// TTL unless an option sets a longer one.
 //
 // Errors: [ErrLockNotAcquired], and the errors of [locking.Manager.Acquire], wrapped.
 func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.Duration) (L, error) {
@@ -80,6 +80,10 @@ func (m *LockManager[L]) Acquire(ctx context.Context, resource string, ttl time.
 		opts = append(opts, locking.WithTTL(ttl))
 	}
 	lease, err := m.leases.Acquire(ctx, cmp.Or(resource, noName), opts...)
+	if ttl > 0 && errors.Is(err, locking.ErrInvalidOptions) {
+		// The ttl exceeds the quarantine. A shorter one is enough, because the lease is renewed until its release.
+		return m.Acquire(ctx, resource, 0)
+	}
 	if errors.Is(err, locking.ErrNotAcquired) {
 		return none, lockError(ErrLockNotAcquired, m.options.NotAcquired, err)
 	}

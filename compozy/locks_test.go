@@ -187,3 +187,28 @@ func panics(call func()) (panicked bool) {
 	call()
 	return false
 }
+
+// Compozy locks a memory for minutes while it flushes it. With lock masters, that is longer than the default quarantine.
+func TestLockManager_accepts_a_TTL_above_the_quarantine(t *testing.T) {
+	t.Parallel()
+	for masters, wantTTL := range map[int]time.Duration{1: 5 * time.Minute, 3: locking.DefaultTTL} {
+		var clients []redis.UniversalClient
+		for range masters {
+			_, conn := newStore(t)
+			clients = append(clients, conn.Client())
+		}
+		m, err := locking.NewQuorum(clients, locking.Options{Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+		must(t, err)
+		t.Cleanup(func() { _ = m.Close(context.Background()) })
+		locks := compozy.NewLockManager[*compozy.Lock](m, compozy.LockOptions{})
+
+		lock, err := locks.Acquire(t.Context(), "flush", 5*time.Minute)
+		must(t, err)
+		if got := time.Until(lock.Lease().Deadline()); got > wantTTL || got < wantTTL/2 {
+			t.Errorf("%d masters: the lease lasts for %v; want about %v", masters, got, wantTTL)
+		}
+		if _, err := locks.Acquire(t.Context(), "flush", 5*time.Minute); !errors.Is(err, compozy.ErrLockNotAcquired) {
+			t.Errorf("%d masters: got %v for a held lock; want ErrLockNotAcquired", masters, err)
+		}
+	}
+}
