@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/http"
+	"reflect"
 	"regexp"
 	"strings"
 	"unicode"
@@ -103,11 +104,15 @@ func bodyOf(r *http.Request) apirequest.Body {
 		return unread
 	}
 	b := apirequest.ScanBody(copied)
-	_ = copied.Close()
 
 	// In Anthropic's and OpenAI's SDKs, GetBody may return the same reader as Body, after rewinding it. The scan has
 	// then consumed Body, so call GetBody once more to rewind the reader.
-	if rewound, err := r.GetBody(); err == nil {
+	rewound, err := r.GetBody()
+	if reflect.ValueOf(copied).Comparable() && copied == rewound {
+		return b // This is the body itself, such as a file in Azure's SDK, so it has to stay open.
+	}
+	_ = copied.Close()
+	if err == nil {
 		_ = rewound.Close()
 	}
 	return b

@@ -1,7 +1,10 @@
 package accounts
 
 import (
+	"io"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -94,5 +97,60 @@ func TestAccount_is_not_shared_with_workers_of_0_7_0(t *testing.T) {
 	t.Parallel()
 	if hash("host", "key", "model") == "95bad3dc1bcc934b73c5ddb2d8db7005" {
 		t.Error("got the id that 0.7.0 uses")
+	}
+}
+
+// In Azure's SDK, GetBody rewinds the caller's file and returns it. Such an upload works without the transport.
+func TestUpload_whose_GetBody_returns_its_own_file_arrives_whole(t *testing.T) {
+	inScene(t, func(s *scene) {
+		const content = "the content of a file"
+		path := filepath.Join(s.TempDir(), "upload")
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			s.Fatal(err)
+		}
+		file, err := os.Open(path)
+		if err != nil {
+			s.Fatal(err)
+		}
+		r, _ := http.NewRequestWithContext(s.a.activity(s.Context(), normal), http.MethodPut, "https://api.example.com/blob", file)
+		r.GetBody = func() (io.ReadCloser, error) {
+			_, err := file.Seek(0, io.SeekStart)
+			return file, err
+		}
+		s.want(r, 200)
+		if got := s.arrivals()[0].body; got != content {
+			s.Errorf("got the body %q; want %q", got, content)
+		}
+	})
+}
+
+// countedCopy is a body that decrements a count when it is closed.
+type countedCopy struct {
+	io.Reader
+	open *int
+}
+
+func (c countedCopy) Close() error { *c.open--; return nil }
+
+// A GetBody that opens its file anew each time must leave no file open.
+func TestUpload_whose_GetBody_returns_copies_has_them_closed(t *testing.T) {
+	t.Parallel()
+	type withSlice struct { // Comparing two of these panics.
+		io.Reader
+		_ []byte
+	}
+	for name, newReader := range map[string]func() io.Reader{
+		"comparable":     func() io.Reader { return strings.NewReader("{}") },
+		"not comparable": func() io.Reader { return withSlice{Reader: http.NoBody} },
+	} {
+		r, open := request(t.Context(), "a", 1), 0
+		r.GetBody = func() (io.ReadCloser, error) {
+			open++
+			return countedCopy{newReader(), &open}, nil
+		}
+		bodyOf(r)
+		if open != 0 {
+			t.Errorf("%s: %d copies are open; want none", name, open)
+		}
 	}
 }
