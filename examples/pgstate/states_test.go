@@ -13,7 +13,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// notSentError is a pgx error that occurred before anything was sent.
+// notSentError claims that nothing was sent. pgx 5.10 also returns such an error after a lost reply.
 type notSentError struct{ error }
 
 func (notSentError) SafeToRetry() bool { return true }
@@ -29,7 +29,7 @@ func TestCommitError_distinguishes_a_rollback_from_an_unknown_outcome(t *testing
 	}{
 		"COMMIT answered by ROLLBACK":   {pgx.ErrTxCommitRollback, true},
 		"a deferred constraint":         {server("ERROR", "23503"), true},
-		"COMMIT was never sent":         {notSentError{context.Canceled}, true},
+		"pgx says that it sent nothing": {notSentError{context.Canceled}, false},
 		"a shutdown":                    {server("FATAL", "57P01"), false},
 		"a pooler that lost the server": {server("ERROR", "08006"), false},
 		"completion unknown":            {server("ERROR", "40003"), false},
