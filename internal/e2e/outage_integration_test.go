@@ -199,7 +199,7 @@ func (fault outage) pausesAWorkflow(t *testing.T, long time.Duration) {
 }
 
 // checkReports checks what operators see: one outage for each connection, and one log line at
-// level ERROR if they have to act.
+// level ERROR if they have to act. Any outage of 30 s adds one error for each connection.
 func (fault outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log) {
 	t.Helper()
 	if !s.hasMetric(t, "redis_activities_holding 0") {
@@ -207,17 +207,20 @@ func (fault outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log)
 	}
 	_, metrics := s.get(t, "/metrics")
 	errorLines := logLines(log, "level=ERROR")
+	longOutages := 0
 	for _, name := range []string{"configs", "locks"} {
 		counted := regexp.MustCompile(`redis_outages_total{client="`+name+`",.*} [1-9]`).FindAllString(metrics, -1)
 		if len(counted) != 1 || !strings.HasSuffix(counted[0], " 1") {
 			t.Errorf("got the outages %q of the client %s; want one", counted, name)
 		}
-		if lines := logLines(log, "level=ERROR.*op=health.*client="+name); fault.isDenial != (len(lines) == 1) {
+		long := len(logLines(log, "level=ERROR.*unavailable for 30 s.*client="+name))
+		longOutages += long
+		if lines := logLines(log, "level=ERROR.*op=health.*client="+name); long > 1 || fault.isDenial != (len(lines)-long == 1) {
 			t.Errorf("got the error lines %q of the client %s; want one only if Redis denies the worker", lines, name)
 		}
 	}
 	publisher := len(logLines(log, "level=ERROR.*op=publish")) // one more line may say that it buffers the events
-	if fault.isDenial && (publisher > 1 || len(errorLines) != 2+publisher) {
+	if fault.isDenial && (publisher > 1 || len(errorLines) != 2+publisher+longOutages) {
 		t.Errorf("got other error lines: %q", errorLines)
 	}
 	if lines := logLines(log, userSecret); len(lines) > 0 {

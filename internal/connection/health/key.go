@@ -2,6 +2,9 @@ package health
 
 import (
 	"context"
+	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
@@ -61,13 +64,37 @@ func (k *writtenKey) nameOn(ctx context.Context, cluster *redis.ClusterClient, m
 	return k.space.Health(0)
 }
 
-// forEachMaster calls f for all masters concurrently, and returns the first error.
-func forEachMaster(ctx context.Context, cluster *redis.ClusterClient, f func(master *redis.Client) error) error {
+// masterIn returns the address of the master that has the default probe key, or "" if it is unknown.
+func (k *writtenKey) masterIn(ctx context.Context, cluster *redis.ClusterClient) string {
+	master, err := cluster.MasterForKey(ctx, k.space.Health(0))
+	if err != nil {
+		return ""
+	}
+	return master.Options().Addr
+}
+
+// forEachMaster calls f for all masters concurrently. It returns the addresses of the masters for which f has failed,
+// separated by commas, and the first error.
+func forEachMaster(ctx context.Context, cluster *redis.ClusterClient, f func(master *redis.Client) error) (failed string, err error) {
 	// ForEachMaster first reloads the slot map, and may query a master that does not respond. The short timeout makes
 	// it fall back to the slot map that it already has.
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout/4)
 	defer cancel()
-	return cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error { return f(master) })
+	var (
+		mu        sync.Mutex
+		addresses []string
+	)
+	err = cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
+		err := f(master)
+		if err != nil {
+			mu.Lock()
+			defer mu.Unlock()
+			addresses = append(addresses, master.Options().Addr)
+		}
+		return err
+	})
+	slices.Sort(addresses)
+	return strings.Join(addresses, ","), err
 }
 
 // ifOutage returns the error of a probe's command if it concerns more than that command, and otherwise nil.

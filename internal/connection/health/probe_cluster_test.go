@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"io"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -46,6 +47,45 @@ func TestProbe_of_a_Cluster_writes_again_only_if_it_has_found_no_failure_yet(t *
 		p.status = func() Status { return Status{Reason: rediserr.ReasonTimeout} }
 		if got := p.probeCluster(t.Context(), client); rediserr.ReasonOf(got.err) != test.want || writes.Load() != test.wantWrites {
 			t.Errorf("%s: got %+v after %d writes; want the reason %q after %d", name, got, writes.Load(), test.want, test.wantWrites)
+		}
+	}
+}
+
+func TestProbe_of_a_Cluster_names_the_unusable_masters(t *testing.T) {
+	t.Parallel()
+	// go-redis removes a loopback host from the addresses of ClusterSlots.
+	probed, other := strings.TrimPrefix(silentServer(t), "127.0.0.1"), strings.TrimPrefix(silentServer(t), "127.0.0.1")
+	slots := []redis.ClusterSlot{
+		{End: 8191, Nodes: []redis.ClusterNode{{Addr: other}}},
+		{Start: 8192, End: 16383, Nodes: []redis.ClusterNode{{Addr: probed}}},
+	}
+	dead := map[string]error{"ping": io.EOF, "set": io.EOF}
+	full := map[string]error{"set": replyError("OOM full")}
+	clusterDown := map[string]error{"set": replyError("CLUSTERDOWN The cluster is down")}
+	for name, test := range map[string]struct {
+		probed, other map[string]error
+		want          string
+	}{
+		"no failure":                      {},
+		"the key's master is dead":        {probed: dead, want: probed},
+		"the key's master is full":        {probed: full, want: probed},
+		"another master is dead":          {other: dead, want: other},
+		"another master is full":          {other: full, want: other},
+		"both are dead":                   {probed: dead, other: dead, want: min(probed, other) + "," + max(probed, other)},
+		"a dead master stops the Cluster": {probed: clusterDown, other: dead, want: other},
+		"a slot has no master":            {probed: clusterDown, other: clusterDown},
+	} {
+		client := redis.NewClusterClient(&redis.ClusterOptions{
+			ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil }, MaxRedirects: -1,
+		})
+		t.Cleanup(func() { _ = client.Close() })
+		errs := map[string]map[string]error{probed: test.probed, other: test.other}
+		client.OnNewNode(func(node *redis.Client) { node.AddHook(rejectingMaster(errs[node.Options().Addr], new(atomic.Int64))) })
+
+		p := newTestProber(t, client, testOptions(t))
+		p.status = func() Status { return Status{Reason: rediserr.ReasonTimeout} }
+		if got := p.probeCluster(t.Context(), client); got.failedMasters != test.want {
+			t.Errorf("%s: got %+v; want the masters %q", name, got, test.want)
 		}
 	}
 }

@@ -26,6 +26,15 @@ type reporter struct {
 	countedPool  redis.PoolStats // the pool statistics that the metrics currently include
 	firstReason  rediserr.Reason // the reason with which the current outage began
 	deniedLogged bool            // the denial of access has been logged in the current outage
+	notUp        notUpPeriod
+}
+
+// notUpPeriod is a whole or partial outage. It lasts until the state is Up, because a Cluster with an unusable master can
+// alternate between Degraded and Down.
+type notUpPeriod struct {
+	since         time.Time // zero while the state is Up
+	failedMasters string    // from the last probe that could name them
+	errorLogged   bool
 }
 
 // begin adds the monitor to the metrics. All series start at 0, so that Prometheus sees the first
@@ -107,6 +116,34 @@ func (r *reporter) log(ctx context.Context, before, now Status, cause error, nev
 		log.WarnContext(ctx, "Redis is unavailable; waiting activities resume as soon as it is back",
 			"redis", r.address, "reason", string(now.Reason))
 	case before.State == Down && now.State != Down:
-		log.InfoContext(ctx, "Redis is back", "reason", string(r.firstReason), "duration", now.Since.Sub(before.Since))
+		log.InfoContext(ctx, "Redis is back", "reason", string(r.firstReason), "duration", now.Since.Sub(before.Since), "state", now.State.String())
 	}
+}
+
+// longOutage is longer than a restart, or the failover of a Cluster with Redis' default settings.
+const longOutage = 30 * time.Second
+
+// logLongOutage logs one error when a whole or partial outage has lasted for longOutage, and then logs its end.
+func (r *reporter) logLongOutage(ctx context.Context, before, now Status, failedMasters string) {
+	if now.State == Up {
+		if r.notUp.errorLogged && before.State == Degraded { // the method log reports the end of the state Down
+			r.logger.InfoContext(ctx, "Redis is back", "op", "health", "client", r.name,
+				"reason", string(before.Reason), "duration", now.Since.Sub(r.notUp.since), "state", now.State.String())
+		}
+		r.notUp = notUpPeriod{}
+		return
+	}
+
+	r.notUp.since = cmp.Or(r.notUp.since, now.Since)
+	r.notUp.failedMasters = cmp.Or(failedMasters, r.notUp.failedMasters)
+	if r.notUp.errorLogged || time.Since(r.notUp.since) < longOutage {
+		return
+	}
+	r.notUp.errorLogged = true
+	log := r.logger.With("op", "health", "client", r.name, "redis", r.address)
+	if r.notUp.failedMasters != "" {
+		log = log.With("masters", r.notUp.failedMasters)
+	}
+	log.ErrorContext(ctx, "Redis or a part of it has been unavailable for 30 s; waiting activities resume as soon as it is back",
+		"reason", string(now.Reason), "state", now.State.String())
 }
