@@ -2,14 +2,42 @@
 groups:
   - name: temporal-redis
     rules:
+      # A Cluster with an unusable master is "degraded", and perhaps "down" now and then. But any connection is "degraded" for
+      # a moment after a failed command, so that state counts only if the process was hardly ever "up" in three minutes.
+      # The dashboard's panel "Redis" has the same condition.
       - alert: TemporalRedisAway
-        expr: sum by (job, client) (redis_health_state{state="down"}) > 0
+        expr: |
+          sum by (job, client) (
+            redis_health_state{state="down"}
+            or
+            redis_health_state{state="degraded"}
+              and ignoring (state) sum without (state) (avg_over_time(redis_health_state{state=~"degraded|down"}[3m])) > 0.9
+          ) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Redis ({{ $labels.client }}) is unavailable for {{ $value }} processes of {{ $labels.job }}; their activities wait"
-          description: "Find the reason in redis_outages_total or in the workers' log. Work resumes automatically when Redis is back."
+          summary: "Redis ({{ $labels.client }}) or a part of it is unavailable for {{ $value }} processes of {{ $labels.job }}"
+          description: >-
+            {{ if match "^lock-" $labels.client }}Work continues while a majority of the lock masters is available.
+            {{- else }}Activities that need it wait, and resume when it is back.{{ end }}
+            The workers' log has the address and the reason.
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisaway
+
+      # The connection stays "up" if Redis denies only some commands or keys. Activities are then requeued about once a minute.
+      # A queue limit stops its polls, so nothing is requeued, but its requests for a permit fail several times a second.
+      - alert: TemporalRedisDenies
+        expr: |
+          sum by (job) (
+            rate(redis_activity_retries_total{type="RedisDenied"}[3m])
+            or
+            rate(redis_lock_acquire_total{outcome="failed"}[3m]) > 0.5
+          ) > 0
+        for: 4m
+        labels: { severity: critical }
+        annotations:
+          summary: "Redis denies a command or key that {{ $labels.job }} needs"
+          description: "The workers' log and temporal-redis doctor show which permission is missing."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisdenies
 
       - alert: TemporalRedisUnstable
         expr: max by (job, client) (sum without (reason) (increase(redis_outages_total[1h]))) > 3.5 # not 3: increase() extrapolates

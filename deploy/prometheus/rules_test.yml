@@ -231,3 +231,53 @@ tests:
           - { labels: '{job="ill-prefix"}', value: 1 }
           - { labels: '{job="ill-plugins"}', value: 1 }
           - { labels: '{job="ill-labels"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      # A master of a Cluster is dead. In "ill-flaps", some probes time out too. In "ill-plugins", a second plugin with a
+      # healthy Redis shares the registry.
+      - { series: 'redis_health_state{job="ill",instance="a",client="locks",state="degraded"}', values: "0 1x7" }
+      - { series: 'redis_health_state{job="ill-flaps",instance="a",client="locks",state="degraded"}', values: "0 1 0 1 0 1 0 1 0" }
+      - { series: 'redis_health_state{job="ill-flaps",instance="a",client="locks",state="down"}', values: "0 0 1 0 1 0 1 0 1" }
+      - { series: 'redis_health_state{job="ill-plugins",instance="a",client="locks",state="degraded"}', values: "0 1x7" }
+      - { series: 'redis_health_state{job="ill-plugins",instance="a",client="locks",state="up"}', values: "2 1x7" }
+      # In a large fleet, some worker is degraded at any time. A slow failover ends after two minutes.
+      - { series: 'redis_health_state{job="well",instance="a",client="locks",state="degraded"}', values: "0 1 0 1 0 1 0 1 0" }
+      - { series: 'redis_health_state{job="well",instance="b",client="locks",state="degraded"}', values: "0 0 1 0 1 0 1 0 1" }
+      - { series: 'redis_health_state{job="well-failover",instance="a",client="locks",state="degraded"}', values: "0 1 1 0x5" }
+      # Denials for an activity, and for a queue limit. "well" has a brief denial, sporadic errors, and other requeues.
+      - { series: 'redis_activity_retries_total{job="ill",type="RedisDenied"}', values: "0+1x8" }
+      - { series: 'redis_activity_retries_total{job="ill-queue",type="RedisDenied"}', values: "0x8" }
+      - { series: 'redis_lock_acquire_total{job="ill-queue",outcome="failed"}', values: "0+200x8" }
+      - { series: 'redis_activity_retries_total{job="well",type="RedisDenied"}', values: "0 9x7" }
+      - { series: 'redis_activity_retries_total{job="well",type="LockContended"}', values: "0+9x8" }
+      - { series: 'redis_lock_acquire_total{job="well",outcome="failed"}', values: "0+4x8" }
+    promql_expr_test:
+      - eval_time: 8m
+        expr: group by (alertname, job) (last_over_time(ALERTS{alertstate="firing"}[10m]))
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisAway", job="ill"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisAway", job="ill-flaps"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisAway", job="ill-plugins"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisDenies", job="ill"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisDenies", job="ill-queue"}', value: 1 }
+
+  - interval: 1m
+    input_series:
+      # One of several lock masters stops no work, so its alert has another text.
+      - { series: 'redis_health_state{job="ill",instance="a",client="configs",state="down"}', values: "1x2" }
+      - { series: 'redis_health_state{job="ill",instance="a",client="lock-2",state="down"}', values: "1x2" }
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: TemporalRedisAway
+        exp_alerts:
+          - exp_labels: { job: ill, client: configs, severity: critical }
+            exp_annotations:
+              summary: Redis (configs) or a part of it is unavailable for 1 processes of ill
+              description: Activities that need it wait, and resume when it is back. The workers' log has the address and the reason.
+              runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisaway
+          - exp_labels: { job: ill, client: lock-2, severity: critical }
+            exp_annotations:
+              summary: Redis (lock-2) or a part of it is unavailable for 1 processes of ill
+              description: Work continues while a majority of the lock masters is available. The workers' log has the address and the reason.
+              runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisaway

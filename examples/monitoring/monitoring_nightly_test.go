@@ -44,6 +44,7 @@ func TestRun_exports_the_metrics_and_spans_of_the_plugin_and_the_SDK(t *testing.
 		t.Fatal(err)
 	}
 	wantAll(t, metrics.Body.String(), "redis_activity_lock_wait_seconds_count 1", "temporal_activity_execution_latency_seconds_count")
+	wantAll(t, metrics.Body.String(), "temporal_workflow_completed_total{") // the manual's alert on failed workflows needs this suffix
 	wantAll(t, metrics.Body.String(), "go_goroutines", "process_cpu_seconds_total")
 	wantAll(t, exported.String(), "RunActivity:charge", "lock.acquire")
 }
