@@ -113,7 +113,7 @@ func TestAlertFindsWorkersThatDoNotShareLocks(t *testing.T) {
 	for _, s := range []*setup{early, late} {
 		must(t, s.run(testContext(t), t, callActivities, work))
 	}
-	p.until(t, `count(redis_locks_info{job="sentinel"} offset 3s) == 2`) // the rule has seen both
+	p.until(t, `count(redis_locks_info{job="sentinel"} offset 20s) == 2`) // the rule has seen both
 	wantSilence := func() {
 		t.Helper()
 		if got := p.query(t, `last_over_time(`+alerts+`, job="sentinel"}[1h])`); len(got) > 0 {
@@ -143,7 +143,7 @@ func fillNearly(t *testing.T, server *redistest.Server) {
 type prometheusServer string
 
 const prometheusConfig = `
-global: { scrape_interval: %[3]s, scrape_timeout: %[3]s, evaluation_interval: 1s }
+global: { scrape_interval: %[3]s, scrape_timeout: %[3]s, evaluation_interval: %[3]s }
 rule_files: [%[1]q]
 scrape_configs: [{ job_name: all, static_configs: [%[2]s] }]
 `
