@@ -109,7 +109,7 @@ func TestRelease_continues_in_the_background(t *testing.T) {
 	}
 }
 
-func TestRelease_sends_a_master_that_is_unavailable_one_request_at_a_time(t *testing.T) {
+func TestRelease_bounds_its_retries_to_an_unavailable_master(t *testing.T) {
 	t.Parallel()
 	const leases = 100
 	s := startMasters(t, 3)

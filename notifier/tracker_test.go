@@ -94,7 +94,11 @@ func TestReader_keeps_no_data_of_past_events(t *testing.T) {
 	mustPublish(t, p, half, other)
 	receive(t, s, 3)
 	h.Close()
-	for _, ev := range s.reader.tracker.snapshot("") {
+	kept := s.reader.tracker.snapshot("")
+	if len(kept) != 2 {
+		t.Errorf("the reader keeps %+v; want the statuses of both tasks", kept)
+	}
+	for _, ev := range kept {
 		if ev.Data != nil {
 			t.Errorf("the reader keeps %+v", ev)
 		}

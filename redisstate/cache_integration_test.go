@@ -23,8 +23,12 @@ func TestCache_returns_no_state_from_before_a_finished_change_on_redis_server(t 
 			f := fault{losesWrites: name == "flush"}
 			if command != nil {
 				control := server.Client(t)
-				// "client kill" kills this connection too, so it returns an error.
-				f.inject = func() { _ = control.Do(t.Context(), command...).Err() }
+				f.inject = func() {
+					// "client kill" kills this connection too, so it can return an error.
+					if err := control.Do(t.Context(), command...).Err(); err != nil && command[0] != "client" {
+						t.Errorf("%v: %v", command, err)
+					}
+				}
 			}
 			historyOf(t, server.Client(t), server.Client(t)).run(f)
 		})

@@ -37,10 +37,12 @@ func TestStore_reports_an_index_of_the_wrong_type(t *testing.T) {
 	if _, err := store.Set(t.Context(), Entry{ID: "a", Workflow: "wf", Value: 1}); !errors.Is(err, ErrWrongType) {
 		t.Fatalf("Set: got %v; want ErrWrongType", err)
 	}
+	var errs []error
 	for _, err := range store.Scan(t.Context(), Scope{Workflow: "wf"}) {
-		if !errors.Is(err, ErrWrongType) {
-			t.Fatalf("Scan: got %v; want ErrWrongType", err)
-		}
+		errs = append(errs, err)
+	}
+	if len(errs) != 1 || !errors.Is(errs[0], ErrWrongType) {
+		t.Fatalf("Scan: got %v; want one ErrWrongType", errs)
 	}
 }
 

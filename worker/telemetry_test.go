@@ -3,6 +3,8 @@ package worker_test
 import (
 	"testing"
 
+	sdktrace "go.opentelemetry.io/otel/sdk/trace"
+	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace/noop"
 	commonpb "go.temporal.io/api/common/v1"
 	"go.temporal.io/sdk/client"
@@ -38,7 +40,8 @@ func TestTracerProvider_adds_its_interceptor_beside_that_of_another_tracing_syst
 func TestTracerProvider_ignores_a_trace_header_that_it_cannot_read(t *testing.T) {
 	t.Parallel()
 	o := testOptions()
-	o.TracerProvider = noop.NewTracerProvider()
+	spans := tracetest.NewSpanRecorder()
+	o.TracerProvider = sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans))
 	options := client.Options{Namespace: o.TemporalNamespace}
 	testinfra.Must(t, newPlugin(t, o).ConfigureClient(t.Context(), client.PluginConfigureClientOptions{ClientOptions: &options}))
 	var onWorker sdkworker.Options
@@ -52,4 +55,7 @@ func TestTracerProvider_ignores_a_trace_header_that_it_cannot_read(t *testing.T)
 	env.SetHeader(&commonpb.Header{Fields: map[string]*commonpb.Payload{"_tracer-data": {Data: []byte("encoded")}}})
 	env.ExecuteWorkflow(func(workflow.Context) error { return nil })
 	testinfra.Must(t, env.GetWorkflowError())
+	if len(spans.Started()) == 0 {
+		t.Error("the workflow has no span")
+	}
 }

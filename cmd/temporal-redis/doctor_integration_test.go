@@ -206,10 +206,18 @@ func TestDoctor_checks_what_only_a_Cluster_needs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, found := runDoctor(t, map[string]string{"REDIS_URL": cluster.URL(), "REDIS_USERNAME": "short", "REDIS_PASSWORD": "C4n4ry"})
+	code, found := runDoctor(t, map[string]string{"REDIS_URL": cluster.URL(), "REDIS_USERNAME": "short", "REDIS_PASSWORD": "C4n4ry"})
+	checked := 0
 	for check, f := range found {
-		if strings.HasSuffix(check, " commands") && (f.Status != statusFail || !strings.Contains(f.Text, "grant +asking (")) {
+		if !strings.HasSuffix(check, " commands") {
+			continue
+		}
+		checked++
+		if f.Status != statusFail || !strings.Contains(f.Text, "grant +asking (") {
 			t.Errorf("got %+v; want a failure that names +asking", f)
 		}
+	}
+	if code != exitFailed || checked == 0 {
+		t.Errorf("got exit code %d and %d checks of commands; want %d and at least one", code, checked, exitFailed)
 	}
 }

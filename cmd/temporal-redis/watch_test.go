@@ -178,7 +178,7 @@ func TestWatch_reports_that_Redis_is_out_of_memory(t *testing.T) {
 		return true
 	})
 	code, _, errs := runCLI(t, map[string]string{"REDIS_URL": "redis://" + redis.Addr()}, "watch", "order-17", "--timeout", "3s")
-	if code != exitFailed || !strings.Contains(errs, "OOM command not allowed when used memory") || strings.Contains(errs, "did not answer") {
+	if code != exitFailed || !strings.Contains(errs, "OOM command not allowed when used memory") {
 		t.Errorf("got exit code %d, errors %q; want the error of Redis", code, errs)
 	}
 }

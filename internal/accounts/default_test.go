@@ -34,6 +34,9 @@ func TestTransport_can_be_the_default_transport(t *testing.T) {
 			}
 			_ = response.Body.Close()
 		}
+		if n := len(p.registry.accounts); n != 1 {
+			t.Errorf("%s: got %d accounts; want 1", name, n)
+		}
 		for _, a := range p.registry.accounts {
 			if taken := a.replica.current().Taken[requests]; taken != 1 {
 				t.Errorf("%s: one request was charged %v times", name, taken)

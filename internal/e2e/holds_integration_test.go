@@ -25,6 +25,7 @@ import (
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
@@ -127,7 +128,14 @@ func TestHoldIsReleasedAfterActivitiesThatNeverStarted(t *testing.T) {
 		})
 	}
 	s.serveHolds(t, sdkworker.Options{}, succeed, cancels)
+	watch := testinfra.StartStopwatch(t)
 	must(t, s.run(ctx, t, cancels, s.queue))
+	if took := watch.Elapsed(); took > 30*time.Second {
+		t.Errorf("the workflow took %v; want much less than the minute that canceled activities get", took)
+	}
+	if held := s.heldAs(ctx, t, s.queue); len(held) > 0 {
+		t.Errorf("got the locks %+v; want none", held)
+	}
 }
 
 func TestHoldWhoseGrantRacesWithACancellationIsReleased(t *testing.T) {

@@ -105,7 +105,10 @@ func TestHoldOfAPausedWorkflowOrAnotherClusterStays(t *testing.T) {
 	_, err = there.client.WorkflowService().PauseWorkflowExecution(ctx, &workflowservice.PauseWorkflowExecutionRequest{
 		Namespace: "default", WorkflowId: paused.GetID(), RequestId: newID(),
 	})
-	t.Log("pause:", err) // server 1.29 cannot, and the workflow is simply open
+	// Older servers cannot pause a workflow, so it is simply open there.
+	if _, isBefore130 := errors.AsType[*serviceerror.Unimplemented](err); !isBefore130 {
+		must(t, err)
+	}
 	foreign := here.startHolder(ctx, t, holding{Name: "foreign"})
 	for _, name := range []string{"paused", "foreign"} {
 		there.start(ctx, t, holdSteps, holding{Name: name})

@@ -166,6 +166,9 @@ func TestRequeueIsNeitherAnErrorNorATimeout(t *testing.T) {
 	must(t, lease.Release(ctx))
 	must(t, run.Get(ctx, nil))
 
+	if n := len(spansNamed(spans.Ended(), "RunActivity:act")); n < 2 {
+		t.Errorf("got %d spans of attempts; want those of the requeued attempt and of the last one", n)
+	}
 	for _, span := range spans.Ended() {
 		if span.Status().Code == codes.Error {
 			t.Errorf("the span %s has the status %v", span.Name(), span.Status())

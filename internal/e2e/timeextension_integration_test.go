@@ -22,6 +22,7 @@ import (
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
+	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -215,10 +216,9 @@ func TestUndocumented_WaitEndsWithAnAttemptThatDoesNotCount(t *testing.T) {
 			s.proxy.Heal()
 			must(t, run.Get(ctx, nil))
 			code.want(t, fmt.Sprint("1 of ", bound), fmt.Sprint("2 of ", bound))
-			for _, ev := range s.events(ctx, t, run.GetID()) {
-				if ev.Data != nil && ev.Try != 2 {
-					t.Errorf("the progress of attempt %d has the try %d; want 2", ev.Attempt, ev.Try)
-				}
+			progress := slices.DeleteFunc(s.events(ctx, t, run.GetID()), func(ev notifier.Event) bool { return ev.Kind != notifier.KindProgress })
+			if len(progress) != 1 || progress[0].Try != 2 {
+				t.Errorf("got the progress %+v; want one event with the try 2", progress)
 			}
 		})
 	}

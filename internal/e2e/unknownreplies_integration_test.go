@@ -93,8 +93,14 @@ func TestSporadicErrorsOfAProxyUseNoAttemptAndLoseNoEvent(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
 			fails := firstOfEachKind()
-			var isFlaky atomic.Bool
-			s := flakyProxy{executes: executes, fails: func(cmd redis.Cmder) bool { return isFlaky.Load() && fails(cmd) }}.setup(t)
+			var isFlaky, hasFailed atomic.Bool
+			s := flakyProxy{executes: executes, fails: func(cmd redis.Cmder) bool {
+				if !isFlaky.Load() || !fails(cmd) {
+					return false
+				}
+				hasFailed.Store(true)
+				return true
+			}}.setup(t)
 			s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
 				r.RegisterWorkflow(useEverythingOnce)
 				register(r, "act", func(ctx context.Context, _ string) error {
@@ -109,12 +115,31 @@ func TestSporadicErrorsOfAProxyUseNoAttemptAndLoseNoEvent(t *testing.T) {
 			run := s.start(ctx, t, useEverythingOnce, s.saveAnyConfig(ctx, t))
 			must(t, run.Get(ctx, nil))
 			isFlaky.Store(false)
-			for _, ev := range s.events(ctx, t, run.GetID()) {
-				if ev.Kind == notifier.KindGap {
-					t.Errorf("got the event %+v; want no gap", ev)
-				}
+			if !hasFailed.Load() {
+				t.Error("the proxy has failed no request")
 			}
+			wantAllEventsOfTwoCalls(t, s.events(ctx, t, run.GetID()))
 		})
+	}
+}
+
+// wantAllEventsOfTwoCalls checks the events of useEverythingOnce.
+func wantAllEventsOfTwoCalls(t *testing.T, events []notifier.Event) {
+	t.Helper()
+	seen := make(map[notifier.Status]int)
+	for _, ev := range events {
+		if ev.Kind == notifier.KindGap {
+			t.Errorf("got the event %+v; want no gap", ev)
+		}
+		if ev.TaskID == "act" {
+			seen[ev.Status]++
+		}
+	}
+	// Both the attempt and the workflow publish an activity's SUCCESS.
+	for status, want := range map[notifier.Status]int{notifier.StatusPending: 2, notifier.StatusRunning: 2, notifier.StatusSuccess: 4} {
+		if seen[status] != want {
+			t.Errorf("the two activities have %d events with the status %s; want %d", seen[status], status, want)
+		}
 	}
 }
 
@@ -145,5 +170,10 @@ func TestACounterIsNotRetriedAfterAnErrorOfAProxy(t *testing.T) {
 	must(t, err)
 	if _, err := counters.Incr(ctx, "calls", 1); !errors.Is(err, redisstate.ErrOutcomeUnknown) {
 		t.Errorf("got %v; want ErrOutcomeUnknown", err)
+	}
+	now, err := counters.Snapshot(ctx)
+	must(t, err)
+	if got := now.Counters["calls"]; got != 1 {
+		t.Errorf("the counter is %d; want 1", got)
 	}
 }

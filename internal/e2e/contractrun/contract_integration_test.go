@@ -30,7 +30,7 @@ var must = testinfra.Must
 func TestContract(t *testing.T) {
 	prefix := os.Getenv(prefixVariable)
 	if prefix == "" {
-		return
+		t.Skip("the command runs this in a separate process")
 	}
 	warnings := slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	options, err := redisstate.OptionsFromEnv(redisstate.Options{URL: os.Getenv(urlVariable), Namespace: prefix, Logger: warnings}, nil)

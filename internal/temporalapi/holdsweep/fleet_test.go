@@ -149,6 +149,9 @@ func (f *fleet) end(deletes bool, eachSecond func(elapsed time.Duration)) {
 	if took := time.Since(began); left != fleetHolders-1 || took < grace {
 		f.t.Errorf("%d of %d holders are left after %v", left, fleetHolders, took)
 	}
+	if f.isHolder("7") {
+		f.t.Error("the run that has ended is still a holder")
+	}
 }
 
 func TestFleet_queries_Temporal_as_often_as_one_worker(t *testing.T) {

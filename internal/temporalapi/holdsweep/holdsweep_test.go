@@ -41,6 +41,12 @@ func (w *world) Holders(context.Context, string, int) ([]hold.Holder, error) {
 	return slices.Clone(w.holders), nil
 }
 
+func (w *world) isHolder(runID string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.ContainsFunc(w.holders, func(h hold.Holder) bool { return h.Run.RunID == runID })
+}
+
 func (w *world) Free(_ context.Context, _ string, g hold.Grant) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -127,6 +133,9 @@ func TestSweeper(t *testing.T) {
 					isTooEarly := !test.isStray && took < grace
 					if isFreed := len(w.holders) == holders-1; isFreed != test.isFreed || isTooEarly || (isFreed && took > 90*time.Second) {
 						t.Errorf("%d holders are left after %v", len(w.holders), took)
+					}
+					if !w.isHolder("0") || !w.isHolder("1") {
+						t.Errorf("got the holders %+v; want the two older ones to stay", w.holders)
 					}
 					if most := holders*int(time.Since(began)/askEvery) + 1; w.requests > most {
 						t.Errorf("got %d requests; want at most %d", w.requests, most)

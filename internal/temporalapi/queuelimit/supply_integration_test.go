@@ -98,6 +98,9 @@ func TestToken_budget_paces_all_waiters_except_the_first(t *testing.T) {
 		_, err := m.Claim(t.Context(), exempt)
 		f.must(err)
 	}
+	if !m.State().Paced {
+		t.Fatal("polls are not paced, although the first waiter is expected to use up the budget")
+	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()

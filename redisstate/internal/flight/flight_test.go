@@ -346,9 +346,16 @@ func TestGroup_gives_each_key_its_turn(t *testing.T) {
 			asked := time.Now().Add(minJoinWindow)
 			for key := range test.keys {
 				d := &database{takes: []time.Duration{forever, test.takes}}
-				read := func() { _, _ = g.Do(t.Context(), key, d.query) }
+				read := func() {
+					if got, err := g.Do(t.Context(), key, d.query); got != 1 || err != nil {
+						t.Errorf("%s: key %d: got %d, %v; want 1", name, key, got, err)
+					}
+				}
 				readers.Go(read)
-				time.AfterFunc(minJoinWindow, read)
+				readers.Go(func() {
+					<-time.After(minJoinWindow)
+					read()
+				})
 			}
 			readers.Wait()
 			if got := time.Since(asked); got > test.within {
