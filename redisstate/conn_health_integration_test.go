@@ -59,8 +59,9 @@ func await(t *testing.T, conn *redisstate.Conn, want redisstate.HealthState, rea
 }
 
 // traffic sends commands until the returned function is called.
-func traffic(conn *redisstate.Conn, callers int) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
+func traffic(t *testing.T, conn *redisstate.Conn, callers int) (stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	for range callers {
 		all.Go(func() {
@@ -72,9 +73,9 @@ func traffic(conn *redisstate.Conn, callers int) (stop func()) {
 			}
 		})
 	}
-	for conn.Client().PoolStats().TotalConns < uint32(min(callers, redisstate.DefaultPoolSize)) { // until the pool is full
-		<-time.After(time.Millisecond)
-	}
+	testinfra.Eventually(t, "the pool is full", func() bool {
+		return conn.Client().PoolStats().TotalConns >= uint32(min(callers, redisstate.DefaultPoolSize))
+	})
 	return func() {
 		cancel()
 		all.Wait()
@@ -121,7 +122,7 @@ func TestHealth_reports_an_outage_and_its_end(t *testing.T) {
 				server := redistest.Start(t)
 				proxy := faultproxy.Start(t, server.Addr())
 				conn, log := watch(t, redisstate.Options{URL: "redis://" + proxy.Addr()})
-				stop := traffic(conn, callers)
+				stop := traffic(t, conn, callers)
 				defer stop()
 				must(t, test.begin(server, proxy))
 				untilDown := await(t, conn, redisstate.HealthDown, test.reason, discovery)

@@ -74,7 +74,7 @@ func TestHealth_follows_a_failover_with_Sentinel(t *testing.T) {
 	t.Parallel()
 	deployment := redistest.StartSentinel(t)
 	conn, log := watch(t, redisstate.Options{URL: deployment.URL()})
-	stop := traffic(conn, 4)
+	stop := traffic(t, conn, 4)
 	defer stop()
 	if _, err := deployment.Failover(t.Context()); err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/client"
 	sdklog "go.temporal.io/sdk/log"
@@ -93,7 +94,8 @@ func TestLargePayloadsSurviveAnOutage(t *testing.T) {
 	other := newSetup(t, server.URL(), withExternalPayloads)
 	other.queue = s.queue
 	other.startWorker(t, sdkworker.Options{}, registerEcho)
-	<-time.After(2 * time.Second)
+	other.untilNotReady(ctx, t)
+	s.untilEvents(ctx, t, run, 1, enums.EVENT_TYPE_WORKFLOW_TASK_STARTED)
 	server.MustRestart(t)
 	var got string
 	if err := run.Get(ctx, &got); err != nil || got != project {

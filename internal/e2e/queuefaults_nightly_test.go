@@ -33,6 +33,7 @@ const (
 	fleetLimit     = 20
 	generationTime = 10 * time.Second
 	fullAgainAfter = 35 * time.Second // the TTL of a permit, and a little
+	noticedWithin  = 10 * time.Second // no activity may start later in an outage; workers usually notice one after 1 s
 )
 
 // Three workers with default settings work off a backlog. One is killed, one is stopped, and then Redis is
@@ -80,11 +81,11 @@ func TestQueueLimitSurvivesLostWorkersAndAnOutage(t *testing.T) {
 
 	finishLong := calls.keepHalf(ctx, t)
 	server.Kill()
-	<-time.After(10 * time.Second) // the workers notice after 1 s, unless the machine is busy
+	<-time.After(noticedWithin)
 	before := calls.total()
-	<-time.After(50 * time.Second)
+	<-time.After(time.Minute - noticedWithin)
 	if started := calls.total() - before; started > 0 {
-		t.Errorf("%d activities started during the outage; want none", started)
+		t.Errorf("%d activities started over %v into the outage; want none", started, noticedWithin)
 	}
 	server.MustRestart(t)
 	wantFullAgain("the outage", time.Now())

@@ -110,19 +110,22 @@ func TestSpendAndBackoffDelayAllWorkers(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
 			all := limitedWorkers(t, 3, worker.Limit{Concurrency: 1, TokensPerMinute: 60 * tokensPerSecond})
+			limit := all[0].queue
 			next := job{Name: "next", Options: new(attempts(withSpare))}
 			if test.isNamed {
-				next.Limits = map[string]int{all[0].queue: 1}
+				next.Limits = map[string]int{limit: 1}
 				for _, s := range all {
-					s.queue += "-shared"
+					s.queue = newID() // so that each worker gets some of the activities
 				}
 			}
+			allWait, proceed := context.WithCancel(ctx)
+			defer proceed()
 			var calledAt atomic.Pointer[time.Time]
 			for _, s := range all {
 				s.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error {
 					now := time.Now()
 					if calledAt.CompareAndSwap(nil, &now) {
-						<-time.After(300 * time.Millisecond) // for the other workers to wait for the permit
+						<-allWait.Done()
 						calledAt.Store(new(time.Now()))
 						return test.call(ctx)
 					}
@@ -132,7 +135,18 @@ func TestSpendAndBackoffDelayAllWorkers(t *testing.T) {
 					return nil
 				})
 			}
-			must(t, all[0].run(ctx, t, runJobs, jobsLike(next, 12)))
+			var runs []client.WorkflowRun
+			for _, s := range all {
+				runs = append(runs, s.start(ctx, t, runJobs, jobsLike(next, 4)))
+			}
+			testinfra.EventuallyContext(ctx, t, "all workers wait for the permit", func() bool {
+				held := all[0].heldAs(ctx, t, limit)
+				return calledAt.Load() != nil && len(held) == 1 && held[0].Waiters >= len(all)
+			})
+			proceed()
+			for _, run := range runs {
+				must(t, run.Get(ctx, nil))
+			}
 		})
 	}
 }

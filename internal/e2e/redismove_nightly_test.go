@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,17 +37,27 @@ func passPayloads(ctx workflow.Context, name string) error {
 	})
 }
 
-func deployOn(t *testing.T, server *redistest.Server, queue string) (_ *setup, stop func()) {
+// payloadWorker is a worker for passPayloads.
+type payloadWorker struct {
+	*setup
+	hasRunActivity atomic.Bool
+}
+
+func deployOn(t *testing.T, server *redistest.Server, queue string) (_ *payloadWorker, stop func()) {
 	t.Helper()
 	s := newSetup(t, server.URLFor("worker", "SECRET"), func(o *worker.Options) {
 		o.ExternalPayloads.MinBytes, o.FlushTimeout = 1024, time.Second
 	})
 	s.queue = queue
+	deployed := &payloadWorker{setup: s}
 	w := s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
 		r.RegisterWorkflow(passPayloads)
-		register(r, "newPayload", func(context.Context, string) (string, error) { return strings.Repeat(newID(), 100), nil })
+		register(r, "newPayload", func(context.Context, string) (string, error) {
+			deployed.hasRunActivity.Store(true)
+			return strings.Repeat(newID(), 100), nil
+		})
 	})
-	return s, w.Stop
+	return deployed, w.Stop
 }
 
 func TestMovingToAnotherRedisBreaksNoWorkflow(t *testing.T) {
@@ -63,10 +74,10 @@ func TestMovingToAnotherRedisBreaksNoWorkflow(t *testing.T) {
 			admin := old.ControlClient(t)
 			testinfra.EventuallyContext(ctx, t, "there are payloads", func() bool { return len(admin.Keys(ctx, "*:payloads:*").Val()) > 24 })
 
-			var after *setup
+			var after *payloadWorker
 			if way == "failover" {
 				after, _ = deployOn(t, moveByFailover(ctx, t, old), queue)
-				<-time.After(3 * time.Second) // old and new workers overlap
+				testinfra.EventuallyContext(ctx, t, "the new worker runs an activity beside the old one", after.hasRunActivity.Load)
 				stopOld()
 			} else {
 				stopOld()

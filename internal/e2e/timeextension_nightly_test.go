@@ -183,7 +183,7 @@ func TestWaitOnAWorkerWhoseClientLacksThePlugin(t *testing.T) {
 	options := tightAttempt()
 	options.ScheduleToCloseTimeout = 0
 	run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
-	<-time.After(beyondTight)
+	s.untilPending(ctx, t, run, "the only attempt is requeued", pastAttempt(1))
 
 	s.proxy.Heal()
 	must(t, run.Get(ctx, nil))
