@@ -5,6 +5,7 @@ package pgstate_test
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -39,6 +40,21 @@ func finish(ctx context.Context, states *pgstate.States, lease *locking.Lease, i
 		_, err := tx.Exec(ctx, "UPDATE states SET status = 'SUCCESS' WHERE id = $1", id)
 		return err
 	})
+}
+
+var _ = guardWrite
+
+// guardWrite has the sample of docs/reference/locks.md, which the tests only compile.
+func guardWrite(ctx context.Context, tx pgx.Tx) error {
+	lease, ok := locking.FromContext(ctx)
+	if !ok {
+		return errors.New("this activity holds no lock; schedule it with WithLock, or inside RunLocked")
+	}
+	if err := pgstate.Guard(ctx, tx, lease); err != nil {
+		return err // ErrStaleFence: a later holder has written
+	}
+	_, err := tx.Exec(ctx, "UPDATE states SET status = 'SUCCESS'")
+	return err
 }
 
 func TestReadme_caches_rows_encrypted_and_under_the_prefix_of_the_plugin(t *testing.T) {
