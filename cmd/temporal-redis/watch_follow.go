@@ -64,9 +64,7 @@ func (w *watchCommand) showNews(ctx context.Context, next news, outage func() no
 			}
 			ends.note(burst)
 			err = show.Draw(burst...) // can block on a full pipe, so settleTime starts afterward
-			if slices.ContainsFunc(burst, delaysExit) {
-				lastEvent = time.Now()
-			}
+			lastEvent = time.Now()
 			nextDraw = time.Now().Add(minRedrawInterval)
 		case report := <-next.workers:
 			err = show.NoWorker(report.workflowID, report.queue)
@@ -85,10 +83,6 @@ func (w *watchCommand) showNews(ctx context.Context, next news, outage func() no
 	}
 	return err
 }
-
-// delaysExit reports whether settleTime starts again after an event. Progress does not count, because an activity can
-// keep reporting it long after its workflow has ended.
-func delaysExit(ev notifier.Event) bool { return ev.Kind != notifier.KindProgress }
 
 // readPast reads the events that the subscriptions will leave out. The display needs them for times and earlier
 // attempts. With --after, those events are not shown, and only serve to find out whether the workflow has already
