@@ -36,7 +36,7 @@ func (t Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 
 	caller, isInActivity := ctx.Value(callerKey{}).(Caller)
 	switch {
-	case isReentry, request.URL == nil, ctx.Value(limitedHostKey{}) == request.URL.Host:
+	case isReentry, request.URL == nil:
 	case isInActivity:
 		return t.send(request, caller)
 	case ctx.Value(unlimitedKey{}) == nil:
@@ -69,9 +69,6 @@ func (t Transport) send(request *http.Request, caller Caller) (*http.Response, e
 	if err != nil {
 		return nil, err
 	}
-	if _, isPlain := http.DefaultTransport.(*http.Transport); !isPlain {
-		request = request.WithContext(context.WithValue(request.Context(), limitedHostKey{}, request.URL.Host))
-	}
 	c := newCall(t, request, describe(request, owner), caller, arrived)
 	defer c.end()
 	return c.sendUntilAccepted()
@@ -84,10 +81,6 @@ var initialDefault = http.DefaultTransport
 // defaultKey marks the context of a request that a Transport has passed to http.DefaultTransport. If the request comes
 // back to a Transport, the mark prevents an endless recursion.
 type defaultKey struct{}
-
-// limitedHostKey is the context key of the host for which a Transport has limited a request. Its Base may end in a
-// Transport that is the default, which must not limit the request again. A request to another host has its own limits.
-type limitedHostKey struct{}
 
 // defaultBase is used if Transport.Base is nil. It sends requests through the current http.DefaultTransport, which may
 // itself be a Transport, or wrap one.
