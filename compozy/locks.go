@@ -62,7 +62,7 @@ func NewLockManager[L any](leases Leases, o LockOptions) *LockManager[L] {
 const noName = "lock:"
 
 // Acquire acquires the lock of a resource and renews it in the background until it is released, even if ctx is
-// canceled. A ttl below 1 s counts as 1 s; 0 means the manager's TTL. So does a ttl above the manager's quarantine,
+// canceled. A ttl below 1 s counts as 1 s. Acquire uses the manager's TTL if ttl is 0 or exceeds the manager's quarantine,
 // the time for which a restarted master grants no locks. With several lock masters, the quarantine equals the manager's
 // TTL unless an option sets a longer one.
 //

@@ -18,7 +18,7 @@ type ConfigStore interface {
 	Get(ctx context.Context, key Key) (Config, error)
 	// GetMany reads several configs in one call. The map omits configs that do not exist. If some
 	// cannot be read, their errors are joined and the map holds the others. With ErrInvalidKey it
-	// reads nothing. If a whole request fails, as in an outage, the map lacks even the configs in memory.
+	// reads nothing. If the request to Redis fails, as in an outage, the map also omits the configs in memory.
 	GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error)
 	// Set saves configs and returns their refs in the order of the entries. If any entry is
 	// invalid it writes nothing and returns ErrInvalidKey, ErrInvalidValue or ErrTooLarge.
