@@ -299,6 +299,7 @@ func (s *scope) release(ctx workflow.Context) error {
 	own, _ := s.ownContext(ctx, s.ownOptions(ctx))
 	err := workflow.ExecuteActivity(workflow.WithValue(own, ownHoldKey, s.ref), hold.ReleaseActivity).Get(own, nil)
 	if s.run != nil && inTestEnvironment(ctx) {
+		s.run.worker.testLines.releases++
 		s.run.worker.testLines.wakeFirst(&s.ref)
 	}
 	s.leaveOuter()

@@ -15,6 +15,8 @@ type testLines struct {
 	// there.
 	mu      sync.Mutex
 	waiters []*testWaiter
+
+	releases int // how many holds have been released; only running workflows use it
 }
 
 // testWaiter represents an activity in a test environment that is scheduled again after each requeue.

@@ -226,3 +226,24 @@ func TestHoldLock_counts_against_schedule_to_close(t *testing.T) {
 		}
 	}
 }
+
+func TestWaiter_does_not_time_out_behind_a_series_of_short_holds(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	env.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "act"})
+	env.ExecuteWorkflow(func(ctx workflow.Context) error {
+		holds := workflow.NewWaitGroup(ctx)
+		holds.Go(ctx, func(ctx workflow.Context) {
+			for range 4 {
+				_ = interceptors.RunLocked(ctx, "acme", func(ctx workflow.Context) error { return workflow.Sleep(ctx, 10*time.Second) })
+			}
+		})
+		_ = workflow.Sleep(ctx, time.Second)
+		waiter := workflow.ExecuteActivity(interceptors.WithLock(workflow.WithScheduleToCloseTimeout(ctx, 15*time.Second), "acme"), "act")
+		holds.Wait(ctx)
+		return waiter.Get(ctx, nil)
+	})
+	if err := env.GetWorkflowError(); err != nil {
+		t.Error(err)
+	}
+}
