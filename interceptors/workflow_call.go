@@ -133,7 +133,7 @@ func (c *activityCall) publishResult(ctx workflow.Context) {
 	if !c.hasResultOfSDK() {
 		result, _ = c.future.(sdkside.Future)
 	}
-	if c.isHidden || result == nil || workflow.IsReplaying(ctx) {
+	if c.isHidden || result == nil || c.run.sdk.IsReplaying(ctx) {
 		return
 	}
 	_, err := result.GetValueAndError()

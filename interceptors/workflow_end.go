@@ -36,7 +36,7 @@ func (e *endReporter) ExecuteWorkflow(ctx workflow.Context, in *interceptor.Exec
 	returned = true
 	run.results.publishReady(ctx) // the results of activities have to precede the run's final status
 	announce := func(ctx workflow.Context) {
-		if !workflow.IsReplaying(ctx) {
+		if !run.sdk.IsReplaying(ctx) {
 			run.noteReset(ctx)
 			publishEnd(run.worker, info, codeEnd{how: codeReturned, event: endOfCode(info, err, run.reasonOf), runCreated: run.created()})
 		}

@@ -32,9 +32,27 @@ type aroundRun struct {
 
 func (a *aroundRun) ExecuteWorkflow(ctx workflow.Context, in *interceptor.ExecuteWorkflowInput) (any, error) {
 	return nil, a.root.do(ctx, func() error {
-		_, err := a.Next.ExecuteWorkflow(ctx, in)
+		_, err := a.Next.ExecuteWorkflow(workflow.WithValue(ctx, tenantKey{}, "acme"), in)
 		return err
 	})
+}
+
+func (a *aroundRun) Init(next interceptor.WorkflowOutboundInterceptor) error {
+	return a.Next.Init(&needsTenant{interceptor.WorkflowOutboundInterceptorBase{Next: next}})
+}
+
+type tenantKey struct{}
+
+// needsTenant relies on the value that aroundRun adds to the context.
+type needsTenant struct {
+	interceptor.WorkflowOutboundInterceptorBase
+}
+
+func (n *needsTenant) IsReplaying(ctx workflow.Context) bool {
+	if ctx.Value(tenantKey{}) == nil {
+		panic("the context lacks the interceptor's value")
+	}
+	return n.Next.IsReplaying(ctx)
 }
 
 func TestFinalEvent_follows_the_programs_interceptors(t *testing.T) {
