@@ -3,6 +3,8 @@ package interceptors
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -181,8 +183,11 @@ func TestFailedByOutage_counts_a_rejected_login_that_the_probes_miss(t *testing.
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			err := fmt.Errorf("%w: %w", redisstate.ErrDenied, reply)
-			if got := (storeWaiter{waiter: attemptOf(t, Options{}).waiter}).failedByOutage(t.Context(), err); got != want {
-				t.Errorf("%s: got an outage: %t; want %t", reply, got, want)
+			var log strings.Builder
+			a := attemptOf(t, Options{})
+			a.worker.options.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			if got := (storeWaiter{waiter: a.waiter}).failedByOutage(t.Context(), err); got != want || (log.Len() > 0) != want {
+				t.Errorf("%s: got an outage: %t, and the log %q; want an outage and a warning: %t", reply, got, log.String(), want)
 			}
 		})
 	}
