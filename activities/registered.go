@@ -30,7 +30,8 @@ type Registry interface {
 // Register registers the plugin's activities on a worker. The plugin calls it. Call it yourself
 // in a test environment without the plugin.
 func Register(r Registry) {
-	// The SDK redirects any activity that has the name of one of these Go functions, so the names must be unusual.
+	// The SDK also registers each Go function's name as an alias, which would hide a program's activity of that name. The
+	// prefix prevents that.
 	r.RegisterActivityWithOptions(temporalRedisPin, options(PinConfigsName))
 	r.RegisterActivityWithOptions(temporalRedisDelete, options(DeleteConfigsName))
 	r.RegisterActivityWithOptions(temporalRedisExtend, options(ExtendConfigsName))

@@ -68,7 +68,7 @@ func (w *waiter) confirmRepeat(ctx context.Context, ended hold.Claim) error {
 	}
 	isStarted, err := w.watcher.IsStarted(request)
 	if err != nil && ctx.Err() == nil {
-		w.worker.options.Logger.WarnContext(ctx, "a workflow repeats a hold that it has released, and waits until DescribeWorkflowExecution confirms that",
+		w.worker.options.Logger.WarnContext(ctx, "a workflow repeats a hold, and cannot acquire it while DescribeWorkflowExecution fails",
 			"op", "activity", "workflow_id", w.info.WorkflowExecution.ID, "error", err)
 	}
 	if !isStarted {

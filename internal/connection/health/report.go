@@ -144,6 +144,6 @@ func (r *reporter) logLongOutage(ctx context.Context, before, now Status, failed
 	if r.notUp.failedMasters != "" {
 		log = log.With("masters", r.notUp.failedMasters)
 	}
-	log.ErrorContext(ctx, "Redis or a part of it has been unavailable for 30 s; waiting activities resume as soon as it is back",
+	log.ErrorContext(ctx, "Redis or a part of it has been unavailable for 30 s",
 		"reason", string(now.Reason), "state", now.State.String())
 }
