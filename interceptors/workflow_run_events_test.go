@@ -18,12 +18,13 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// workflowClock is the SDK's side of a run, of which only the time is needed.
+// workflowClock is the SDK's side of a run, of which publishing needs only two methods.
 type workflowClock struct {
 	interceptor.WorkflowOutboundInterceptor
 }
 
 func (workflowClock) Now(ctx workflow.Context) time.Time { return workflow.Now(ctx) }
+func (workflowClock) IsReplaying(workflow.Context) bool  { return false }
 
 // publishInRun publishes one of the events after each minute of a run, and returns what reaches the publisher.
 func publishInRun(t *testing.T, o Options, change func(*workflow.Info), events ...notifier.Event) []notifier.Event {
