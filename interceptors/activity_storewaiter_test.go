@@ -186,7 +186,7 @@ func TestFailedByOutage_counts_a_rejected_login_that_the_probes_miss(t *testing.
 			var log strings.Builder
 			a := attemptOf(t, Options{})
 			a.worker.options.Logger = slog.New(slog.NewTextHandler(&log, nil))
-			if got := (storeWaiter{waiter: a.waiter}).failedByOutage(t.Context(), err); got != want || (log.Len() > 0) != want {
+			if got := (storeWaiter{waiter: a.waiter}).failedByOutage(t.Context(), err); got != want || strings.Contains(log.String(), "credentials") != want {
 				t.Errorf("%s: got an outage: %t, and the log %q; want an outage and a warning: %t", reply, got, log.String(), want)
 			}
 		})
