@@ -23,7 +23,6 @@ func TestExpiredToken_only_delays_the_requests_of_a_waiter(t *testing.T) {
 	}{
 		"more time":   {options: workflow.ActivityOptions{StartToCloseTimeout: 30 * s}, outage: 50 * s, from: 19 * s, till: 28 * s, method: updates, want: 2},
 		"a heartbeat": {options: workflow.ActivityOptions{HeartbeatTimeout: 20 * s}, outage: 50 * s, from: 9 * s, till: 17 * s, method: heartbeats, want: 2},
-		"a requeue":   {outage: time.Hour, from: 59 * s, till: 65 * s, method: failures, want: 1},
 		"the start":   {outage: 5 * s, from: 4 * s, till: 9 * s, method: results, want: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -37,6 +36,17 @@ func TestExpiredToken_only_delays_the_requests_of_a_waiter(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestExpiredToken_delays_a_requeue_by_one_wait(t *testing.T) {
+	t.Parallel()
+	simulate(t, time.Hour, func(_ *testing.T, s *simulation) {
+		s.schedule(1, On, workflow.ActivityOptions{StartToCloseTimeout: 30 * time.Second, ScheduleToStartTimeout: time.Minute})
+		s.runUntil(59 * time.Second)
+		s.expireToken(errDenied, 65*time.Second)
+		s.want(119*time.Second, failures, 0, 0)
+		s.want(130*time.Second, failures, 1, 1)
+	})
 }
 
 func TestExpiredToken_is_replaced_in_the_report_of_a_waiter(t *testing.T) {

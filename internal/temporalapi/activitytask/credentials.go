@@ -32,6 +32,14 @@ func (s *server) confirmDenial(ctx context.Context, request func() error) error 
 	return request()
 }
 
+type noDenialRetriesKey struct{}
+
+// withoutDenialRetries returns a context whose requests do not wait for a new token after PermissionDenied. The error is
+// still not final, so the attempt can make other requests later.
+func withoutDenialRetries(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noDenialRetriesKey{}, true)
+}
+
 func isDenied(err error) bool { return codeOf(err) == codes.PermissionDenied || isUnauthenticated(err) }
 
 func isUnauthenticated(err error) bool { return codeOf(err) == codes.Unauthenticated }

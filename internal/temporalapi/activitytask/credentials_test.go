@@ -14,14 +14,17 @@ import (
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 )
 
 // authorizingServer denies all requests until the worker's token is renewed.
 type authorizingServer struct {
 	*fakeServer
 	renewedAt time.Time
-	checkErr  error // if not nil, the response to DescribeNamespace
+	checkErr  error      // if not nil, the response to DescribeNamespace
+	denial    codes.Code // PermissionDenied by default
 	denials   int
 	unpaused  bool
 }
@@ -33,7 +36,7 @@ func (s *authorizingServer) authorize(ctx context.Context) error {
 	if time.Now().Before(s.renewedAt) {
 		s.denials++
 		<-time.After(time.Millisecond) // the response's way back
-		return serviceerror.NewPermissionDenied("Request unauthorized.", "")
+		return serviceerror.FromStatus(status.New(cmp.Or(s.denial, codes.PermissionDenied), "Request unauthorized."))
 	}
 	return nil
 }
@@ -123,6 +126,21 @@ func TestRequeue_has_no_effect_while_the_token_stays_expired(t *testing.T) {
 			t.Errorf("got %v from the pause; want an error, and nothing to undo", err)
 		}
 	})
+}
+
+func TestRequeue_waits_for_a_new_token_only_after_a_401(t *testing.T) {
+	t.Parallel()
+	for denial, wantWait := range map[codes.Code]bool{codes.PermissionDenied: false, codes.Unauthenticated: true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, ctx, fake := begin(t, options{startToClose: time.Hour, attempts: 1})
+			c.AcceptsUpdates(ctx)
+			c.server.service = &authorizingServer{fakeServer: fake, renewedAt: time.Now().Add(5 * time.Second), denial: denial}
+			isRequeued := c.Requeue(ctx, ForTurn, time.Second)
+			if took := time.Since(fake.began); isRequeued != wantWait || (took > 10*time.Millisecond) != wantWait {
+				t.Errorf("%v: got a requeue: %t, after %v; want a wait and a requeue: %t", denial, isRequeued, took, wantWait)
+			}
+		})
+	}
 }
 
 func TestConnection_keeps_the_headers_of_a_report_out_of_its_own_requests(t *testing.T) {
