@@ -92,7 +92,8 @@ func (k *holdKeeper) checkNotBehindOwnHold(ctx context.Context) error {
 	stuck := slices.DeleteFunc(holders, func(h hold.Holder) bool { return h.IsStray || h.Age() < stuckAfter })
 	isOwn := func(h hold.Holder) bool { return h.Run.RunID == k.info.WorkflowExecution.RunID }
 	if len(stuck) >= ref.Permits && slices.ContainsFunc(stuck, isOwn) {
-		return fmt.Errorf("%w %q: Temporal has lost the end of the workflow's history, and another call of the workflow holds that name", errHoldLost, ref.Name)
+		return fmt.Errorf("%w %q: Temporal has lost the end of the workflow's history, and another call of the workflow holds that name",
+			errHoldLost, ref.Name)
 	}
 	return err
 }

@@ -37,7 +37,9 @@ type runningActivities struct {
 	count atomic.Int64
 }
 
-func (r *runningActivities) InterceptActivity(_ context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
+func (r *runningActivities) InterceptActivity(
+	_ context.Context, next interceptor.ActivityInboundInterceptor,
+) interceptor.ActivityInboundInterceptor {
 	return &countedAttempt{interceptor.ActivityInboundInterceptorBase{Next: next}, r}
 }
 
