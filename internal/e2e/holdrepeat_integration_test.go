@@ -176,6 +176,22 @@ func TestRepeatedHoldFailsOnlyIfAnOldHoldOfItsRunBlocksIt(t *testing.T) {
 	}
 }
 
+func TestRepeatedHoldIgnoresAnOldHoldOnOneOfThreeMasters(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	masters := []*redistest.Server{redistest.Start(t), redistest.Start(t), redistest.Start(t)}
+	s := newSetup(t, redistest.Shared(t).URL(), withLockMasters(masters...))
+	h := holding{Name: s.queue}
+	run := s.start(ctx, t, holdSteps, h)
+	s.lostHold(ctx, t, run, h, "1")()
+	// This plugin has only the first master, so its hold looks like one whose release that master has missed.
+	newSetup(t, masters[0].URL()).lostHold(ctx, t, run, h, "2")
+	backdateHold(ctx, t, masters[0].Client(t))
+
+	s.serveHolds(t, sdkworker.Options{}, succeed)
+	must(t, run.Get(ctx, nil))
+}
+
 // backdateHold makes the only lock or permit of a server a minute old.
 func backdateHold(ctx context.Context, t *testing.T, server *redis.Client) {
 	t.Helper()

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"go.temporal.io/sdk/client"
 	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -88,10 +90,11 @@ func TestLinesOnAnUnusableMasterWaitForRedis(t *testing.T) {
 					o.Redis.URL, o.Redis.Client = "", own
 				}
 			})
-			first := s.serveJobs(t, sdkworker.Options{}, new(starts).note)
+			first := s.serveLines(t)
 			lock, limit := s.startLine(ctx, t, nameOn(ctx, t, cluster, failing), 0), s.startLine(ctx, t, nameOn(ctx, t, cluster, failing), 1)
 			otherLock, otherLimit := s.startLine(ctx, t, nameOn(ctx, t, cluster, healthy), 0), s.startLine(ctx, t, nameOn(ctx, t, cluster, healthy), 1)
-			affected := []heldLine{lock, limit}
+			holds := s.startLineOfHolds(ctx, t, nameOn(ctx, t, cluster, failing))
+			all, affected := []heldLine{lock, limit, holds, otherLock, otherLimit}, []heldLine{lock, limit, holds}
 			if test.master == onLastMaster { // it has the state of all limits
 				affected = append(affected, otherLimit)
 			}
@@ -100,7 +103,7 @@ func TestLinesOnAnUnusableMasterWaitForRedis(t *testing.T) {
 			s.untilWaiting(ctx, t, len(affected)*lineLength)
 			first.Stop()
 			repair()
-			for _, line := range []heldLine{lock, limit, otherLock, otherLimit} {
+			for _, line := range all {
 				want := interceptors.LockContended
 				if slices.Contains(affected, line) {
 					want = interceptors.RedisUnavailable
@@ -109,8 +112,8 @@ func TestLinesOnAnUnusableMasterWaitForRedis(t *testing.T) {
 					return a.GetLastFailure().GetApplicationFailureInfo().GetType() == want
 				})
 			}
-			s.serveJobs(t, sdkworker.Options{}, new(starts).note)
-			for _, line := range []heldLine{lock, limit, otherLock, otherLimit} {
+			s.serveLines(t)
+			for _, line := range all {
 				_ = line.lease.Release(ctx) // it may have been lost
 				must(t, line.run.Get(ctx, nil))
 			}
@@ -141,6 +144,39 @@ func (s *setup) startLine(ctx context.Context, t *testing.T, name string, permit
 	s.untilAll(ctx, t, run, lineLength, isStarted)
 	s.untilWaitsFor(ctx, t, run)
 	return heldLine{run: run, lease: lease}
+}
+
+// startLineOfHolds starts a line of RunLocked calls.
+func (s *setup) startLineOfHolds(ctx context.Context, t *testing.T, name string) heldLine {
+	t.Helper()
+	lease := s.hold(ctx, t, name)
+	run := s.startWith(ctx, t, client.StartWorkflowOptions{ID: name}, lineOfHolds, name)
+	s.untilAll(ctx, t, run, lineLength, isStarted)
+	s.untilWaitsFor(ctx, t, run)
+	return heldLine{run: run, lease: lease}
+}
+
+func lineOfHolds(ctx workflow.Context, name string) error {
+	var results []error
+	for range lineLength {
+		workflow.Go(ctx, func(ctx workflow.Context) {
+			err := interceptors.RunLocked(ctx, name, func(workflow.Context) error { return nil })
+			results = append(results, err)
+		})
+	}
+	if err := workflow.Await(ctx, func() bool { return len(results) == lineLength }); err != nil {
+		return err
+	}
+	return errors.Join(results...)
+}
+
+func (s *setup) serveLines(t *testing.T) sdkworker.Worker {
+	t.Helper()
+	return s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(runJobs)
+		r.RegisterWorkflow(lineOfHolds)
+		register(r, "job", new(starts).note)
+	})
 }
 
 // A worker without a permit polls for no task, so the waiters would time out if they were requeued after 11 s.
