@@ -183,10 +183,14 @@ func TestRepeatedHoldIgnoresAnOldHoldOnOneOfThreeMasters(t *testing.T) {
 	s := newSetup(t, redistest.Shared(t).URL(), withLockMasters(masters...))
 	h := holding{Name: s.queue}
 	run := s.start(ctx, t, holdSteps, h)
-	s.lostHold(ctx, t, run, h, "1")()
-	// This plugin has only the first master, so its hold looks like one whose release that master has missed.
-	newSetup(t, masters[0].URL()).lostHold(ctx, t, run, h, "2")
-	backdateHold(ctx, t, masters[0].Client(t))
+	for i, master := range masters {
+		single := newSetup(t, master.URL())
+		single.lostHold(ctx, t, run, h, "1")()
+		if i == 0 { // this master has missed the release of the run's next hold
+			single.lostHold(ctx, t, run, h, "2")
+			backdateHold(ctx, t, master.Client(t))
+		}
+	}
 
 	s.serveHolds(t, sdkworker.Options{}, succeed)
 	must(t, run.Get(ctx, nil))
