@@ -143,6 +143,22 @@ func TestRequeue_waits_for_a_new_token_only_after_a_401(t *testing.T) {
 	}
 }
 
+func TestRequeue_is_not_tried_just_after_a_denied_update(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx, fake := begin(t, options{startToClose: time.Hour, attempts: 1})
+		s := &authorizingServer{fakeServer: fake, renewedAt: time.Now().Add(time.Minute)}
+		c.server.service = s
+		for range 5 {
+			c.Requeue(ctx, ForTurn, time.Second)
+			<-time.After(200 * time.Millisecond)
+		}
+		if s.denials != 2 {
+			t.Errorf("got %d denials; want those of one try and its check", s.denials)
+		}
+	})
+}
+
 func TestConnection_keeps_the_headers_of_a_report_out_of_its_own_requests(t *testing.T) {
 	t.Parallel()
 	for name, prepare := range map[string]func(*Clock){
