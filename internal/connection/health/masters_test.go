@@ -32,6 +32,9 @@ func TestMasters_are_watched_one_by_one_and_only_on_demand(t *testing.T) {
 				return nil
 			}))
 		})
+		if _, err := cluster.MasterForKey(t.Context(), onFirst); err != nil { // loads the slot map, which isDown never does
+			t.Fatal(err)
+		}
 		ms := &masters{cluster: cluster, key: &writtenKey{space: testOptions(t).Space}, isUp: isUp.Load}
 		want := func(when, key string, isDown bool, maxWrites int64) {
 			writes.Store(0)
