@@ -30,6 +30,7 @@ const (
 	extraHolder    limitation = "ran beside a holder whose lease Redis had lost"
 	staleState     limitation = "read an old cached state after Redis had lost data"
 	lostListing    limitation = "left the list, because a master of a Cluster had lost the entry"
+	reusedID       limitation = "missed an event with a reused id, because the program's own client read from the old master"
 	droppedEnd     limitation = "lost the final event in a full buffer, with a gap"
 	unconfirmedEnd limitation = "lost the final event, because its worker could not query Temporal for 20 s"
 	missedDeadline limitation = "timed out while a worker was killed, frozen or without Temporal"
@@ -37,7 +38,7 @@ const (
 
 var limitations = []limitation{
 	strandedWaiter, lostEnd, lostRelease, lostPayload,
-	lostHold, extraHolder, staleState, lostListing, droppedEnd, unconfirmedEnd, missedDeadline,
+	lostHold, extraHolder, staleState, lostListing, reusedID, droppedEnd, unconfirmedEnd, missedDeadline,
 }
 
 type allowance struct {
@@ -101,6 +102,11 @@ func (r *round) countStrandedWaiters() {
 func (r *round) mayBeStale() bool {
 	at := r.lostAt.Load()
 	return r.losesData() && at != nil && time.Since(*at) < time.Minute
+}
+
+// mayReadOldMaster reports whether the app's client can read from a master that the sentinels have replaced.
+func (a *app) mayReadOldMaster() bool {
+	return a.on("ownclient") && a.deployment == "sentinel" && a.suffers("frozen-master")
 }
 
 // hasLostLastWorker reports whether the worker that had to publish the flow's final event was killed or stopped.
