@@ -5,17 +5,21 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"go.temporal.io/api/serviceerror"
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
@@ -209,5 +213,54 @@ func TestFinalEventComesFromAServerThatSendsRawHistory(t *testing.T) {
 	end, err := worker.NewStatusSource(s.client, nil).Run(ctx, run.GetID())
 	if err != nil || !end.Final || end.Status != notifier.StatusSuccess {
 		t.Errorf("the status source reports %+v, %v; want the final SUCCESS", end, err)
+	}
+}
+
+// When the SDK evicts a run from its cache, a deferred call that uses the SDK panics. The run stays open.
+func TestEvictedRunWithADeferredCallKeepsNoRequestOpen(t *testing.T) {
+	t.Parallel()
+	sleeps := func(ctx workflow.Context) error {
+		ctx, cancel := workflow.WithCancel(ctx)
+		defer cancel()
+		return workflow.Sleep(ctx, time.Hour)
+	}
+	for name, code := range map[string]func(workflow.Context) error{
+		"a deferred cancel": sleeps,
+		"a deferred activity": func(ctx workflow.Context) error {
+			defer workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, attempts(1)), "act")
+			return workflow.Sleep(ctx, time.Hour)
+		},
+		"a wrapped panic": func(ctx workflow.Context) error {
+			defer func() { panic(fmt.Errorf("the order has failed: %v", recover())) }()
+			return sleeps(ctx)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			ctx := testContext(t)
+			s := newSetup(t, redistest.Shared(t).URL())
+			var descriptions, longPolls atomic.Int32
+			s.beforeRequests(t, func(_ context.Context, request any) error {
+				switch request := request.(type) {
+				case *workflowservice.RespondWorkflowTaskCompletedRequest:
+					return serviceerror.NewNotFound("the task has timed out") // makes the SDK evict the run
+				case *workflowservice.DescribeWorkflowExecutionRequest:
+					descriptions.Add(1)
+				case *workflowservice.GetWorkflowExecutionHistoryRequest:
+					if request.GetWaitNewEvent() {
+						longPolls.Add(1)
+					}
+				}
+				return nil
+			})
+			s.startWorker(t, sdkworker.Options{WorkflowPanicPolicy: sdkworker.FailWorkflow}, func(r sdkworker.Registry) {
+				r.RegisterWorkflowWithOptions(code, workflow.RegisterOptions{Name: "evicted"})
+			})
+			s.start(ctx, t, "evicted")
+			testinfra.EventuallyContext(ctx, t, "the worker asks whether the run has ended", func() bool { return descriptions.Load()+longPolls.Load() > 0 })
+			if got := longPolls.Load(); got > 0 {
+				t.Errorf("got %d long polls for the end of a run that was only evicted; want none", got)
+			}
+		})
 	}
 }
