@@ -55,7 +55,7 @@ func (s *steppedOverview) receiveLastEntry() {
 	k := s.Overview.hub.log.space.Events("w")
 	id, _ := s.redis.Get(k.Seq)
 	bodies, _ := s.redis.List(k.Log)
-	s.receive(&redis.Message{Channel: k.Channel, Payload: `{"id":` + id + "," + bodies[len(bodies)-1][1:]})
+	s.receive(&arrival{Message: &redis.Message{Channel: k.Channel, Payload: `{"id":` + id + "," + bodies[len(bodies)-1][1:]}})
 }
 
 // commandsOfComparison returns the number of commands that a comparison sends.
