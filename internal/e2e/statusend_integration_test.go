@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
@@ -262,5 +263,38 @@ func TestEvictedRunWithADeferredCallKeepsNoRequestOpen(t *testing.T) {
 				t.Errorf("got %d long polls for the end of a run that was only evicted; want none", got)
 			}
 		})
+	}
+}
+
+// The worker replays the whole run for each such query.
+func TestQueryOfAClosedWorkflowDoesNotReadItsEndAgain(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	s := newSetup(t, redistest.Shared(t).URL())
+	var readsOfTheEnd atomic.Int32
+	s.beforeRequests(t, func(_ context.Context, request any) error {
+		read, _ := request.(*workflowservice.GetWorkflowExecutionHistoryRequest)
+		if read.GetHistoryEventFilterType() == enums.HISTORY_EVENT_FILTER_TYPE_CLOSE_EVENT {
+			readsOfTheEnd.Add(1)
+		}
+		return nil
+	})
+	answers := func(ctx workflow.Context) error {
+		return workflow.SetQueryHandler(ctx, "state", func() (string, error) { return "done", nil })
+	}
+	w := s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflowWithOptions(answers, workflow.RegisterOptions{Name: "answers"})
+	})
+	run := s.start(ctx, t, "answers")
+	s.events(ctx, t, run.GetID())
+	before := readsOfTheEnd.Load()
+
+	for range 3 {
+		must(t, onlyError(s.client.QueryWorkflow(ctx, run.GetID(), run.GetRunID(), "state")))
+	}
+	w.Stop()
+	must(t, s.plugin.Close(ctx)) // waits for the reads
+	if after := readsOfTheEnd.Load(); before == 0 || after != before {
+		t.Errorf("the worker has read the end %d times for the final event, and %d times for queries; want only the former", before, after-before)
 	}
 }
