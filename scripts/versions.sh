@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Runs the tests four times. The first run has the oldest Go and Temporal, this machine's Redis and the libraries of
+# Runs the tests five times. The first run has the oldest Go and Temporal, this machine's Redis and the libraries of
 # go.mod. The next two have the newest Go, Temporal and libraries, with the newest Redis and the newest Valkey.
-# The last run is like the first, but has the server of tools/embedded, and by default only the package internal/e2e.
-# If ONLY_EMBEDDED is set, that is the only run, and it has this machine's Go.
+# The fourth run is like the first, but has the server of tools/embedded, and by default only the package internal/e2e.
+# The fifth has only the tests of undocumented behavior, on that server without the calls that Temporal plans to remove.
+# If ONLY_EMBEDDED is set, those two are the only runs, and they have this machine's Go.
 # micromamba installs from conda-forge each program whose path is not in NEWEST_REDIS, NEWEST_VALKEY
 # or NEWEST_TEMPORAL. The oldest Temporal is built from tools/temporal, unless OLDEST_TEMPORAL has its path.
 # Go downloads its own versions. NEWEST_GO names another one than the latest.
@@ -97,10 +98,25 @@ test_on() {
 	fi
 	"${run[@]}" "${tests[@]}" "${flags[@]}" -tags integration -skip "$suite" "$@" || passed=false
 	"${run[@]}" go test -vet=off -timeout 30m "${flags[@]}" -tags integration,nightly -run "$suite" ./internal/e2e || passed=false
-	if $passed; then
-		summary+="ok      $versions"$'\n'
+	summarize "$passed" "$versions"
+}
+
+# test_successors TEMPORAL GO: tests the plugin's fallbacks. One subtest makes an old call itself, as an operator.
+test_successors() {
+	local title="tools/embedded without UpdateActivityOptions, PauseActivity and UnpauseActivity" passed=true
+	echo "== $title"
+	EMBEDDED_ONLY_SUCCESSORS=1 TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$1 GOTOOLCHAIN=$2 .build/testservers \
+		go test -vet=off -timeout 30m -count=1 -parallel "$parallel" -tags integration,nightly \
+		-run '^TestUndocumented_' -skip 'WaitLeavesTheNextAttemptItsOptions/an_operator' ./internal/e2e || passed=false
+	summarize "$passed" "$title"
+}
+
+# summarize PASSED TITLE: adds a line to the summary.
+summarize() {
+	if $1; then
+		summary+="ok      $2"$'\n'
 	else
-		summary+="FAILED  $versions"$'\n'
+		summary+="FAILED  $2"$'\n'
 		code=1
 	fi
 }
@@ -120,6 +136,9 @@ if [ -z "${ONLY_EMBEDDED-}" ]; then
 fi
 # Temporal needs more processor time with PostgreSQL, so fewer tests run at a time.
 parallel=4
-test_on "$own_redis" "$PWD/.build/embedded/temporal" off "${old_go:-$(go env GOTOOLCHAIN)}" "${@:-./internal/e2e}"
+embedded=$PWD/.build/embedded/temporal
+old_go=${old_go:-$(go env GOTOOLCHAIN)}
+test_on "$own_redis" "$embedded" off "$old_go" "${@:-./internal/e2e}"
+test_successors "$embedded" "$old_go"
 printf '\n%s' "$summary"
 exit $code

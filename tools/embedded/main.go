@@ -9,6 +9,8 @@
 //
 // It starts its own PostgreSQL, and deletes the data when it stops. It authenticates nobody, so it listens only on loopback.
 //
+// If EMBEDDED_ONLY_SUCCESSORS is set, it responds to UpdateActivityOptions, PauseActivity and UnpauseActivity with Unimplemented.
+//
 // It also proves that a program can have both the plugin and Temporal's server. A server compiles only with the
 // go.temporal.io/api of its own release, so `make embedded` fails if the plugin requires too new an SDK.
 package main

@@ -35,6 +35,7 @@ func startServer(o options, persistence config.Persistence) error {
 		temporal.ForServices(temporal.Services),
 		temporal.WithDynamicConfigClient(o.settings),
 		temporal.WithLogger(log.NewZapLogger(log.BuildZapLogger(log.Config{Level: o.logLevel}))),
+		temporal.WithChainedFrontendGrpcInterceptors(rejectOldCalls),
 		temporal.WithAuthorizer(authorization.NewDefaultAuthorizer()),
 		temporal.WithClaimMapper(func(*config.Config) authorization.ClaimMapper { return claimMapper{namespace: o.namespace} }),
 	)
