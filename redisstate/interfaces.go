@@ -84,9 +84,10 @@ type MetadataStore interface {
 	// SetMetadata saves data under a name and replaces what was there. ttl is in whole
 	// milliseconds; 0 means Options.TTL. Errors: ErrInvalidKey, ErrInvalidValue, ErrTooLarge.
 	SetMetadata(ctx context.Context, name string, data []byte, ttl time.Duration) error
-	// Metadata returns the data saved under a name. The caller may modify the bytes. Errors:
-	// ErrNotFound, ErrInvalidKey, ErrCorrupt, ErrNewerFormat, ErrUnknownKey, ErrNotEncrypted,
-	// ErrTooLarge, ErrWrongType.
+	// Metadata returns the data saved under a name. The caller may modify the bytes. A read extends
+	// the TTL once a quarter of it has passed, unless Options.FixedTTL is set. Errors: ErrNotFound,
+	// ErrInvalidKey, ErrCorrupt, ErrNewerFormat, ErrUnknownKey, ErrNotEncrypted, ErrTooLarge,
+	// ErrWrongType.
 	Metadata(ctx context.Context, name string) ([]byte, error)
 	// DeleteMetadata removes the data under these names and returns how many existed. The count may
 	// be too low if a connection broke and the client retried the command. With ErrInvalidKey it
