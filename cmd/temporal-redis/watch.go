@@ -61,7 +61,7 @@ func watch(s cli.Streams, env cli.Lookup) *cobra.Command {
 	w.AddEventFlags(f)
 	f.BoolVar(&w.all, "all", false, "all workflows, until interrupted")
 	f.BoolVar(&w.asJSON, "json", false, "one JSON object per event instead of a table or lines")
-	f.Int64Var(&w.after, "after", 0, "start after the event with this id (--json shows them) instead of with the current state")
+	f.Int64Var(&w.after, "after", 0, "start after the event with this id (--json shows them); 0 starts with the current state, and replays no events")
 	f.Func("status", "only workflows and tasks with this status, or one of several: RUNNING,WAITING", w.addStatuses)
 	return cmd
 }
