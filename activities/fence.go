@@ -8,7 +8,7 @@ import (
 
 // Fence returns the fencing token of the running activity's first lock. That is the lock of the outermost enclosing
 // interceptors.RunLocked, else the lock of the activity's policy, else the lock of the first interceptors.WithLock.
-// Permits of limits do not count.
+// Permits of limits do not count. A local activity gets no token, even inside RunLocked.
 //
 // Store the token with every write to a database, and reject writes whose token is lower than the stored one. The token
 // increases, with gaps, each time the resource is locked, and needs 64 bits (BIGINT). Errors: [ErrNoLease],
