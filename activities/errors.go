@@ -60,17 +60,17 @@ func missing(ctx context.Context, op string, err error) error {
 // has no workflow, so its error gets the text ifStandalone, which names another remedy.
 func missingFromCall(ctx context.Context, op string, err error, ifStandalone string) error {
 	if activity.IsActivity(ctx) && activity.GetInfo(ctx).WorkflowExecution.ID == "" {
-		err = standaloneError{usual: err, text: ifStandalone}
+		err = rewordedError{usual: err, text: ifStandalone}
 	}
 	return missing(ctx, op, err)
 }
 
-// standaloneError replaces the text of an error.
-type standaloneError struct {
+// rewordedError replaces the text of an error.
+type rewordedError struct {
 	usual error
 	text  string
 }
 
-func (e standaloneError) Error() string { return e.text }
+func (e rewordedError) Error() string { return e.text }
 
-func (e standaloneError) Unwrap() error { return e.usual }
+func (e rewordedError) Unwrap() error { return e.usual }

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"go.temporal.io/sdk/temporal"
+	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/testsuite"
 )
 
@@ -45,5 +48,27 @@ func TestMisuse_in_a_standalone_activity_has_a_remedy_without_a_workflow(t *test
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "standalone") {
 			t.Errorf("got %v; want a remedy for standalone activities, in an error that matches %q", err, want)
 		}
+	}
+}
+
+func TestFence_in_a_local_activity_advises_a_regular_activity(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	var got error
+	fence := func(ctx context.Context) error {
+		_, got = activities.Fence(ctx)
+		return nil
+	}
+	env.ExecuteWorkflow(func(ctx workflow.Context) error {
+		return interceptors.RunLocked(ctx, "customer", func(ctx workflow.Context) error {
+			ctx = workflow.WithLocalActivityOptions(ctx, workflow.LocalActivityOptions{StartToCloseTimeout: time.Minute})
+			return workflow.ExecuteLocalActivity(ctx, fence).Get(ctx, nil)
+		})
+	})
+	if err := env.GetWorkflowError(); err != nil {
+		t.Fatal(err)
+	}
+	if !errors.Is(got, activities.ErrNoLease) || !strings.Contains(got.Error(), "workflow.ExecuteActivity") {
+		t.Errorf("got %v; want ErrNoLease, with the advice to use workflow.ExecuteActivity", got)
 	}
 }

@@ -3,6 +3,8 @@ package activities
 import (
 	"context"
 
+	"go.temporal.io/sdk/activity"
+
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -16,6 +18,12 @@ import (
 func Fence(ctx context.Context) (uint64, error) {
 	if lease, ok := locking.FromContext(ctx); ok && lease.Place() == 0 {
 		return lease.Fence(), nil
+	}
+	if activity.IsActivity(ctx) && activity.GetInfo(ctx).IsLocalActivity {
+		return 0, missing(ctx, "fence", rewordedError{
+			usual: ErrNoLease,
+			text:  "a local activity gets no fencing token, even if its workflow holds a lock; schedule it with workflow.ExecuteActivity instead",
+		})
 	}
 	return 0, missingFromCall(ctx, "fence", ErrNoLease,
 		"the standalone activity holds no lock; in the plugin's Options, give its type the policy interceptors.Critical, and set LockKey")
