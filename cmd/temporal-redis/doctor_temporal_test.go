@@ -131,3 +131,13 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 		})
 	}
 }
+
+func TestDoctor_suspects_a_proxy_if_a_new_server_implements_no_update(t *testing.T) {
+	t.Parallel()
+	env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
+	for _, version := range []string{"1.28.1", "1.32.1"} {
+		server := stub{version: version, options: grpcstatus.Error(codes.Unimplemented, "unknown method")}
+		_, found := runDoctor(t, env, "--temporal", serveStub(t, server))
+		wantFinding(t, found, "temporal attempts", statusWarn, "check whether a proxy")
+	}
+}
