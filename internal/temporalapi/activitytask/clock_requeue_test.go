@@ -67,7 +67,7 @@ func TestReport_is_sent_after_a_requeue_that_used_up_its_time(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, server := begin(t, options{startToClose: time.Hour, attempts: 1})
 		c.server.service = &stalledServer{fakeServer: server, stall: time.Second}
-		c.heartbeats = newHeartbeats(c.server, nil, nil)
+		c.heartbeats = newHeartbeats(c.server, nil, c.task.heartbeat, nil)
 		c.mu.Lock()
 		c.phase, c.payloadUnread = arriving, true
 		c.mu.Unlock()

@@ -146,7 +146,7 @@ func (a *randomActivity) dispatch() (*Clock, context.Context, activity.Info) {
 		hasConnection: true, token: token, attempt: a.attempt, started: a.started, scheduled: a.scheduled,
 		options: optionsOf(a.configured).withAttempts(policy.GetMaximumAttempts()), policy: policy,
 	}, &server{service: a.server})
-	c.heartbeats = newHeartbeats(c.server, []byte(token), nil)
+	c.heartbeats = newHeartbeats(c.server, []byte(token), c.task.heartbeat, nil)
 	clocks.Store(token, c)
 	a.t.Cleanup(func() { c.forget() })
 	info := activity.Info{

@@ -22,8 +22,9 @@ import (
 // Connection adds a copy of the encoded details that it saw last. The copy is added that late so that a codec in
 // an outer gRPC interceptor does not encode it again.
 type heartbeats struct {
-	server *server
-	token  []byte
+	server  *server
+	token   []byte
+	timeout time.Duration // the heartbeat timeout; 0 if there is none
 
 	// sending is a mutex that is held during each heartbeat, including the SDK's, so that old details never
 	// overtake new ones. It guards details.
@@ -34,8 +35,8 @@ type heartbeats struct {
 	lastAccepted atomic.Pointer[time.Time]
 }
 
-func newHeartbeats(s *server, token []byte, details *commonpb.Payloads) *heartbeats {
-	h := &heartbeats{server: s, token: token, sending: make(chan struct{}, 1), details: proto.CloneOf(details)}
+func newHeartbeats(s *server, token []byte, timeout time.Duration, details *commonpb.Payloads) *heartbeats {
+	h := &heartbeats{server: s, token: token, timeout: timeout, sending: make(chan struct{}, 1), details: proto.CloneOf(details)}
 	h.lastAccepted.Store(new(time.Now()))
 	return h
 }
@@ -88,14 +89,14 @@ func (h *heartbeats) intercept(
 	return err
 }
 
-// keepAlive sends heartbeats until ctx is done, often enough for this heartbeat timeout.
-func (h *heartbeats) keepAlive(ctx context.Context, timeout time.Duration) {
+// keepAlive sends heartbeats until ctx is done, often enough for the heartbeat timeout.
+func (h *heartbeats) keepAlive(ctx context.Context) {
 	interval := unit // send the first heartbeat soon, since the timeout may be nearly over
 	for backoff.Sleep(ctx, interval) {
 		if _, err := h.send(ctx); isGone(err) {
 			return
 		}
-		interval = timeout / 2
+		interval = h.timeout / 2
 	}
 }
 
