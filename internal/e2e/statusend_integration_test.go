@@ -231,6 +231,10 @@ func TestEvictedRunWithADeferredCallKeepsNoRequestOpen(t *testing.T) {
 			defer workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, attempts(1)), "act")
 			return workflow.Sleep(ctx, time.Hour)
 		},
+		"a result that is not set yet": func(ctx workflow.Context) (err error) {
+			defer func() { _ = err.Error() }()
+			return workflow.Sleep(ctx, time.Hour)
+		},
 		"a wrapped panic": func(ctx workflow.Context) error {
 			defer func() { panic(fmt.Errorf("the order has failed: %v", recover())) }()
 			return sleeps(ctx)
