@@ -7,8 +7,12 @@ import (
 )
 
 const (
-	pollInterval = 5 * time.Millisecond
-	pollTimeout  = time.Minute // long enough for an overloaded machine
+	// Many conditions query a server, and would keep a slow machine too busy to meet them. So the interval between two
+	// polls is a tenth of the time that has passed, within these bounds.
+	minPollInterval = 5 * time.Millisecond
+	maxPollInterval = 200 * time.Millisecond
+
+	pollTimeout = time.Minute // long enough for an overloaded machine
 )
 
 // Eventually polls condition until it returns true, and fails the test after a minute. what describes the expected
@@ -24,11 +28,10 @@ func Eventually(tb testing.TB, what string, condition func() bool, details ...fu
 // EventuallyContext is Eventually for longer waits. It fails the test when ctx is done.
 func EventuallyContext(ctx context.Context, tb testing.TB, what string, condition func() bool, details ...func() string) {
 	tb.Helper()
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
+	began := time.Now()
 	for !condition() {
 		select {
-		case <-tick.C:
+		case <-time.After(min(max(time.Since(began)/10, minPollInterval), maxPollInterval)):
 		case <-ctx.Done():
 			tb.Errorf("timed out waiting for %q", what)
 			for _, detail := range details {
