@@ -117,7 +117,7 @@ func readNote(ctx context.Context) (string, error) {
 // commands that the plugin uses.
 func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	server := redistest.Start(t, redistest.WithPersistence(), documentedUser(t, "worker"))
 	control := server.ControlClient(t)
@@ -139,6 +139,7 @@ func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 	dial := func(plugins ...client.Plugin) client.Client {
 		c, err := client.Dial(client.Options{
 			HostPort: temporal.Addr(), Logger: quiet, Plugins: plugins, Identity: "with " + strconv.Itoa(len(plugins)),
+			ConnectionOptions:       devserver.Connection(),
 			WorkerHeartbeatInterval: time.Second, // short, since the server may miss the first heartbeat
 		})
 		if err != nil {

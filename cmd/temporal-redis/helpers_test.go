@@ -33,10 +33,11 @@ type eventPublisher struct {
 func newEventPublisher(t *testing.T) *eventPublisher {
 	t.Helper()
 	server := miniredis.RunT(t)
-	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
+	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1, ReadTimeout: time.Minute})
 	t.Cleanup(func() { _ = client.Close() })
 	p, err := notifier.NewPublisher(client, notifier.PublisherOptions{
 		Namespace: keys.NamespaceFor("default"), Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		Timeout: time.Minute, DrainTimeout: time.Minute,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -81,7 +81,9 @@ func (f *fleet) startWorker() (stop func()) {
 	}
 	plugin, err := worker.NewPlugin(o)
 	must(f.t, err)
-	c, err := client.Dial(client.Options{HostPort: f.temporal, Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin}})
+	c, err := client.Dial(client.Options{
+		HostPort: f.temporal, ConnectionOptions: devserver.Connection(), Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin},
+	})
 	must(f.t, err)
 	w := sdkworker.New(c, f.name, sdkworker.Options{
 		DeadlockDetectionTimeout: time.Minute, WorkerStopTimeout: time.Minute,

@@ -16,6 +16,7 @@ import (
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 )
 
 func TestCommands_tell_a_pause_from_dead_workers_and_point_out_a_poller_without_the_limit(t *testing.T) {
@@ -49,7 +50,7 @@ func TestCommands_tell_a_pause_from_dead_workers_and_point_out_a_poller_without_
 	}
 
 	quiet := sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler))
-	c, err := client.Dial(client.Options{HostPort: f.temporal, Identity: "forgot-the-plugin", Logger: quiet})
+	c, err := client.Dial(client.Options{HostPort: f.temporal, ConnectionOptions: devserver.Connection(), Identity: "forgot-the-plugin", Logger: quiet})
 	must(t, err)
 	defer c.Close()
 	unlimited := sdkworker.New(c, f.name, sdkworker.Options{DisableWorkflowWorker: true})

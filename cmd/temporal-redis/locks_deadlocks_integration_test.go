@@ -24,6 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/interceptors"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -108,7 +109,9 @@ func startHolds(t *testing.T, o worker.Options, holds int, workflows map[string]
 	plugin, err := worker.NewPlugin(o)
 	must(t, err)
 	t.Cleanup(func() { _ = plugin.Close(context.Background()) })
-	f.client, err = client.Dial(client.Options{HostPort: f.temporal, Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin}})
+	f.client, err = client.Dial(client.Options{
+		HostPort: f.temporal, ConnectionOptions: devserver.Connection(), Logger: sdklog.NewStructuredLogger(o.Logger), Plugins: []client.Plugin{plugin},
+	})
 	must(t, err)
 	t.Cleanup(f.client.Close)
 	w := sdkworker.New(f.client, f.name, sdkworker.Options{DeadlockDetectionTimeout: time.Minute})

@@ -18,8 +18,9 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// tight is a timeout that the waits of these tests outlast.
-const tight = 4 * time.Second
+// tight is a timeout that the waits of these tests outlast. An attempt asks for more time when half of its timeout is over,
+// and Temporal has to answer two requests in the other half, even on a busy machine.
+const tight = 8 * time.Second
 
 // beyondTight is the length of an outage that exceeds the timeouts of tightAttempt.
 const beyondTight = tight + 2*time.Second

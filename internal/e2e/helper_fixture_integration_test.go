@@ -130,6 +130,7 @@ func dialSetup(tb testing.TB, o client.Options) *setup {
 	o.HostPort = cmp.Or(o.HostPort, temporalAddr)
 	o.Logger = cmp.Or(o.Logger, quiet)
 	o.ConnectionOptions.GrpcCompression = devserver.Connection().GrpcCompression
+	o.ConnectionOptions.GetSystemInfoTimeout = devserver.Connection().GetSystemInfoTimeout
 	c, err := client.Dial(o)
 	must(tb, err)
 	tb.Cleanup(c.Close)

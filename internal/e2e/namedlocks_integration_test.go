@@ -156,7 +156,7 @@ func TestWaitTimesOutInATestEnvironmentAsOnARealWorker(t *testing.T) {
 	s.serve(t, sdkworker.Options{}, succeed)
 	s.hold(ctx, t, s.queue)
 	call := calls{Lock: s.queue}
-	call.Options.ScheduleToCloseTimeout = 2 * time.Second
+	call.Options.ScheduleToCloseTimeout = tight
 	want := s.run(ctx, t, callActivities, call)
 
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})

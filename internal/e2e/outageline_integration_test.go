@@ -84,6 +84,7 @@ func TestLinesOnAnUnusableMasterWaitForRedis(t *testing.T) {
 			healthy, failing := masterOf(ctx, t, cluster, onMiddleMaster), masterOf(ctx, t, cluster, test.master)
 			s := newSetup(t, cluster.URL(), func(o *worker.Options) {
 				o.FlushTimeout = 2 * time.Second // the first worker stops during the fault
+				o.LockWait = time.Hour           // only that stop requeues the waiters, however long the setup takes
 				if test.ownClient {
 					own := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{healthy.Addr()}, ContextTimeoutEnabled: true})
 					t.Cleanup(func() { _ = own.Close() })
@@ -191,7 +192,7 @@ func TestWaitersKeepTheirTimeWhileTheMasterOfAQueueLimitIsUnusable(t *testing.T)
 	s.serveJobs(t, sdkworker.Options{}, new(starts).note)
 	lease := s.hold(ctx, t, lock)
 	options := attempts(1)
-	options.ScheduleToCloseTimeout = 12 * time.Second
+	options.ScheduleToCloseTimeout = 3 * tight // the waits before and after the fault count against it
 	run := s.start(ctx, t, runJobs, jobsLike(job{Name: "job", Lock: lock, Options: &options}, lineLength))
 	s.untilAll(ctx, t, run, lineLength, hasWaited(2*time.Second)) // they have given up their permits
 

@@ -20,8 +20,9 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// withEachTimeout returns a use once for each valid combination of tight timeouts, with two attempts.
+// withEachTimeout returns a use once for each valid combination of short timeouts, with two attempts.
 func withEachTimeout(uses map[string]use, names ...string) map[string]use {
+	const short = 4 * time.Second
 	all := make(map[string]use)
 	for _, name := range names {
 		for bits := range 16 {
@@ -29,8 +30,8 @@ func withEachTimeout(uses map[string]use, names ...string) map[string]use {
 			u := uses[name]
 			u.call.Options = attempts(2)
 			o := &u.call.Options
-			o.StartToCloseTimeout, o.HeartbeatTimeout = ifSet(0, tight), ifSet(1, tight)
-			o.ScheduleToCloseTimeout, o.ScheduleToStartTimeout = ifSet(2, 4*tight), ifSet(3, 2*tight)
+			o.StartToCloseTimeout, o.HeartbeatTimeout = ifSet(0, short), ifSet(1, short)
+			o.ScheduleToCloseTimeout, o.ScheduleToStartTimeout = ifSet(2, 4*short), ifSet(3, 2*short)
 			if o.StartToCloseTimeout+o.ScheduleToCloseTimeout > 0 {
 				all[fmt.Sprintf("%s %04b", name, bits)] = u
 			}
@@ -124,7 +125,7 @@ func TestRetryWaitsForOneMasterOfACluster(t *testing.T) {
 			must(t, replica.ControlClient(t).ConfigSet(ctx, "cluster-replica-no-failover", "yes").Err())
 			master.Kill()
 			u.startInOutage(ctx, t)
-			<-time.After(tight)
+			<-time.After(4 * time.Second)
 			repair(t, master, replica)
 			u.wantResults(ctx, t)
 		})

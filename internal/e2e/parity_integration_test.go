@@ -50,7 +50,7 @@ var behaviors = []string{
 // randomSample returns an activity whose end does not depend on the speed of the machine: timeouts that
 // must end it are short, and all others long.
 func randomSample(r *rand.Rand, does string) sample {
-	const short, long = 2 * time.Second, time.Minute
+	const short, long = tight / 2, time.Minute
 	oneOf := func(of ...time.Duration) time.Duration { return of[r.IntN(len(of))] }
 	retry := &temporal.RetryPolicy{
 		InitialInterval: oneOf(10*time.Millisecond, time.Second/30), MaximumInterval: oneOf(0, time.Second/3, time.Second),
@@ -83,7 +83,7 @@ func randomSample(r *rand.Rand, does string) sample {
 		o.ScheduleToCloseTimeout = 2 * short
 		retry.MaximumAttempts = unlimited
 	case "sends no heartbeats":
-		o.HeartbeatTimeout = short
+		o.HeartbeatTimeout = 2 * short
 		retry.MaximumAttempts = 1
 	case "is canceled":
 		o.HeartbeatTimeout = 2 * short

@@ -189,7 +189,7 @@ func returnDuringAnOutage(t *testing.T, size int) {
 		r.RegisterWorkflow(repeatWorkflow)
 		register(r, "repeat", func(_ context.Context, text string, times int) (string, error) {
 			s.proxy.ResetCommands()
-			time.AfterFunc(beyondRepeatTimeout, s.proxy.Heal)
+			time.AfterFunc(beyondTight, s.proxy.Heal)
 			return strings.Repeat(text, times), nil
 		})
 	})
@@ -199,18 +199,11 @@ func returnDuringAnOutage(t *testing.T, size int) {
 	}
 }
 
-// repeatTimeout is longer than tight, because large payloads keep the machine busy. An attempt asks for more time when half of its
-// timeout is over, and Temporal has to answer two requests in the other half.
-const (
-	repeatTimeout       = 2 * tight
-	beyondRepeatTimeout = repeatTimeout + 2*time.Second
-)
-
 // repeatWorkflow has an activity with one attempt repeat a text.
 func repeatWorkflow(ctx workflow.Context, text string, times int) (int, error) {
 	options := attempts(1)
-	options.StartToCloseTimeout, options.HeartbeatTimeout = repeatTimeout, repeatTimeout
-	options.ScheduleToCloseTimeout = repeatTimeout + time.Second
+	options.StartToCloseTimeout, options.HeartbeatTimeout = tight, tight
+	options.ScheduleToCloseTimeout = tight + time.Second
 	err := workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, options), "repeat", text, times).Get(ctx, &text)
 	return len(text), err
 }

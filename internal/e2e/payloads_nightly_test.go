@@ -42,7 +42,7 @@ func TestLargeArgumentsWaitForRedis(t *testing.T) {
 				first.Stop()
 				serve()
 			} else {
-				<-time.After(beyondRepeatTimeout)
+				<-time.After(beyondTight)
 			}
 
 			s.proxy.Heal()

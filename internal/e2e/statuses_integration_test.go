@@ -207,8 +207,10 @@ func TestPendingActivitiesDoNotFillTheStackTrace(t *testing.T) {
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Start(t).URL())
 	s.serveWorkflows(t)
-	run := s.start(ctx, t, callActivities, calls{N: 1000, Options: attempts(1)})
+	patient := client.StartWorkflowOptions{ID: newID(), WorkflowTaskTimeout: time.Minute}
+	run := s.startWith(ctx, t, patient, callActivities, calls{N: 1000, Options: attempts(1)})
 	defer func() { must(t, s.client.TerminateWorkflow(ctx, run.GetID(), "", "")) }()
+	s.untilEvents(ctx, t, run, 1, enums.EVENT_TYPE_WORKFLOW_TASK_COMPLETED) // the SDK gives a query only 10 s
 
 	response, err := s.client.QueryWorkflow(ctx, run.GetID(), "", client.QueryTypeStackTrace)
 	must(t, err)

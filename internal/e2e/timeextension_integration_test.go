@@ -49,7 +49,7 @@ func TestUndocumented_WaitTakesNeitherTimeNorSlot(t *testing.T) {
 		if n > 1 {
 			t.Errorf("%d activities run in one slot", n)
 		}
-		if left := timeLeft(ctx); left > tight || left < tight/2 {
+		if left := timeLeft(ctx); left > tight || left < tight-2*time.Second {
 			t.Errorf("the code has %v; want %v", left, tight)
 		}
 		<-time.After(50 * time.Millisecond) // so that an overlap would show

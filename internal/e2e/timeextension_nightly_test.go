@@ -40,7 +40,8 @@ func TestUndocumented_WaitInTheCodeGetsMoreTimeWhileRedisHangs(t *testing.T) {
 // before: the configured ones, or those that an operator has set during the wait.
 func TestUndocumented_WaitLeavesTheNextAttemptItsOptions(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string]time.Duration{"the configured": tight, "an operator's": tight + time.Second} {
+	const configured = 4 * time.Second // far below the time that a waiter asks for
+	for name, want := range map[string]time.Duration{"the configured": configured, "an operator's": configured + time.Second} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
@@ -61,10 +62,10 @@ func TestUndocumented_WaitLeavesTheNextAttemptItsOptions(t *testing.T) {
 
 			s.cut(ctx, t)
 			options := attempts(2)
-			options.StartToCloseTimeout = tight
+			options.StartToCloseTimeout = configured
 			run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
 			s.untilWaiting(ctx, t, 1)
-			if want != tight {
+			if want != configured {
 				s.updateActivity(ctx, t, run, &activitypb.ActivityOptions{StartToCloseTimeout: durationpb.New(want)}, "start_to_close_timeout")
 			}
 			s.untilPending(ctx, t, run, "the attempt has got more time", startToCloseAbove(30*time.Second))
@@ -198,7 +199,7 @@ func TestResultIsKeptIfRedisHangsDuringTheLockRelease(t *testing.T) {
 	ctx := testContext(t)
 	s := newCuttable(t)
 	s.serve(t, sdkworker.Options{}, func(context.Context) error {
-		<-time.After(tight / 2)
+		<-time.After(tight - 2*time.Second)
 		s.proxy.BlackHole(faultproxy.ToServer)
 		return nil
 	})
@@ -296,7 +297,7 @@ func TestWaitThatIsResetKeepsTheAttemptLimit(t *testing.T) {
 
 	s.cut(ctx, t)
 	options := attempts(2)
-	options.HeartbeatTimeout = tight
+	options.HeartbeatTimeout = 4 * time.Second // so that each attempt sends a heartbeat during its wait
 	run := s.start(ctx, t, callActivities, calls{Options: options, Policy: needsRedis})
 	s.untilPending(ctx, t, run, "the seventh attempt waits", func(a *pendingActivity) bool {
 		return a.GetAttempt() == 7 && isStarted(a) && time.Since(a.GetLastStartedTime().AsTime()) > time.Second/2

@@ -66,7 +66,7 @@ func (s *setup) untilWaitingForAccount(ctx context.Context, t *testing.T, run cl
 	return notifier.Event{}
 }
 
-// The Retry-After is 5 s, and so longer than both timeouts.
+// The Retry-After is longer than both timeouts.
 //
 // Promise: A wait for a provider uses no attempt and no start-to-close time
 func TestTransportWaitsOutARejectionInOneAttempt(t *testing.T) {
@@ -77,7 +77,7 @@ func TestTransportWaitsOutARejectionInOneAttempt(t *testing.T) {
 	options := attempts(1)
 	options.StartToCloseTimeout, options.HeartbeatTimeout = tight, tight
 
-	provider.RejectNext()
+	provider.RejectNextFor(beyondTight)
 	run := s.start(ctx, t, callActivities, calls{Options: options})
 	waiting := s.untilWaitingForAccount(ctx, t, run)
 	must(t, run.Get(ctx, nil))
@@ -134,13 +134,23 @@ func TestTransportSendsByTemporalsPriority(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	provider, s := newProvider(t), newSetup(t, redistest.Shared(t).URL())
-	s.serve(t, sdkworker.Options{}, generateAt(provider.Client().URL))
+	urgent := client.StartWorkflowOptions{ID: newID(), Priority: temporal.Priority{PriorityKey: 1}}
+	batchWaits := make(chan struct{})
+	generate := generateAt(provider.Client().URL)
+	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
+		if activity.GetInfo(ctx).WorkflowExecution.ID == urgent.ID {
+			<-batchWaits
+		}
+		return generate(ctx)
+	})
+	// The chat starts first, so that it needs no request to Temporal during the pause.
+	chat := s.startWith(ctx, t, urgent, callActivities, calls{Options: attempts(1)})
+	s.untilPending(ctx, t, chat, "the chat has started", isStarted)
 
-	provider.RejectNext()
+	provider.RejectNextFor(beyondTight)
 	batch := s.start(ctx, t, callActivities, calls{Options: attempts(1)})
 	s.untilWaitingForAccount(ctx, t, batch)
-	urgent := client.StartWorkflowOptions{ID: newID(), Priority: temporal.Priority{PriorityKey: 1}}
-	chat := s.startWith(ctx, t, urgent, callActivities, calls{Options: attempts(1)})
+	close(batchWaits)
 	s.untilWaitingForAccount(ctx, t, chat)
 	must(t, chat.Get(ctx, nil))
 	must(t, batch.Get(ctx, nil))

@@ -185,7 +185,7 @@ func StickyCacheSize() (size int, ok bool) {
 }
 
 // Connection returns the connection options for a server of this package. They disable the compression that the SDK
-// uses by default, which only costs time on one machine.
+// uses by default, which only costs time on one machine. A busy machine can need more than the default 5 s for a dial.
 func Connection() client.ConnectionOptions {
-	return client.ConnectionOptions{GrpcCompression: &client.GrpcCompressionNone{}}
+	return client.ConnectionOptions{GrpcCompression: &client.GrpcCompressionNone{}, GetSystemInfoTimeout: time.Minute}
 }

@@ -60,7 +60,7 @@ type Provider struct {
 	mu                       sync.Mutex
 	requests, tokens, output bucket
 	inFlight                 int
-	rejectNext               bool
+	rejectNextFor            time.Duration // the shortest Retry-After of the next call; 0 if that call may pass
 	troubleStatus            int
 	troubleEnds              time.Time
 	calls                    []Call
@@ -104,10 +104,13 @@ func (p *Provider) Client() Client {
 }
 
 // RejectNext makes the next call get a 429 for 5 s or more, as if another program had used the budget.
-func (p *Provider) RejectNext() {
+func (p *Provider) RejectNext() { p.RejectNextFor(minRetryAfter) }
+
+// RejectNextFor is RejectNext with a longer Retry-After, in whole seconds.
+func (p *Provider) RejectNextFor(d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rejectNext = true
+	p.rejectNextFor = d
 }
 
 // RejectAll makes the provider reject all calls for the duration d, with the given HTTP status and no Retry-After. This
@@ -153,14 +156,14 @@ func (p *Provider) cost(r Request) float64 {
 func (p *Provider) admit(r Request) (status int, retryAfter time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.rejectNext && p.account.Rules != Plain { // empty the bucket, so that the rejection's headers show a cause
+	if p.rejectNextFor > 0 && p.account.Rules != Plain { // empty the bucket, so that the rejection's headers show a cause
 		p.tokens.refill()
 		p.tokens.level = 0
 	}
 	wait := max(p.requests.until(1), p.tokens.until(p.cost(r)), p.output.until(1))
-	if p.rejectNext || (wait > 0 && p.account.Rules == Plain) {
-		wait = max((wait + time.Second - 1).Truncate(time.Second), minRetryAfter)
-		p.rejectNext = false
+	if p.rejectNextFor > 0 || (wait > 0 && p.account.Rules == Plain) {
+		wait = max((wait + time.Second - 1).Truncate(time.Second), minRetryAfter, p.rejectNextFor)
+		p.rejectNextFor = 0
 	}
 
 	switch trouble := time.Until(p.troubleEnds); {
