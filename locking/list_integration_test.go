@@ -21,13 +21,13 @@ import (
 func TestList_needs_only_a_majority_of_the_masters(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 5)
-	m := s.open(t, longLeases)
+	m := openOn(t, longLeases, s.clients(t)...)
 	acquire(t, m, "r")
 	for _, silent := range s[:2] {
 		must(t, silent.Pause())
 		defer func() { _ = silent.Resume() }()
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second) // ends before the clients' timeouts
 	defer cancel()
 	held, err := m.List(ctx)
 	if err != nil || len(held) != 1 || held[0].Resource != "r" || held[0].Of != 5 {

@@ -14,6 +14,9 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
+// shortReadTimeout ends a request before opTimeout does, but is still enough for the requests before a fault.
+const shortReadTimeout = opTimeout - 500*time.Millisecond
+
 // The masters execute the request, and its replies come too late.
 func TestAcquire_releases_what_it_may_have_got_without_a_reply(t *testing.T) {
 	t.Parallel()
@@ -58,7 +61,7 @@ func TestLock_is_free_when_a_stopped_master_resumes(t *testing.T) {
 	t.Parallel()
 	server := redistest.Start(t)
 	options := server.Options()
-	options.ReadTimeout = 200 * time.Millisecond
+	options.ReadTimeout = shortReadTimeout
 	client := redis.NewClient(options)
 	t.Cleanup(func() { _ = client.Close() })
 	m := openOn(t, longLeases, client)
@@ -97,7 +100,7 @@ func TestRelease_continues_in_the_background(t *testing.T) {
 			server := redistest.Start(t, redistest.WithUser("locker", "on", ">pw", "+@all", "~*"))
 			proxy := faultproxy.Start(t, server.Addr())
 			client := redis.NewClient(&redis.Options{
-				Addr: proxy.Addr(), Username: "locker", Password: "pw", MaxRetries: -1, ReadTimeout: 600 * time.Millisecond,
+				Addr: proxy.Addr(), Username: "locker", Password: "pw", MaxRetries: -1, ReadTimeout: shortReadTimeout,
 			})
 			t.Cleanup(func() { _ = client.Close() })
 			lease := acquire(t, openOn(t, longLeases, client), "r")

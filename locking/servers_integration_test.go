@@ -49,10 +49,15 @@ func (s masterServers) clients(t *testing.T) (all []redis.UniversalClient) {
 	return all
 }
 
-// open returns the Manager of a new process.
+// open returns the Manager of a new process. It never takes a master for silent, because a busy machine would cost that
+// master its vote. Tests of silent or dead masters use openOn.
 func (s masterServers) open(t *testing.T, opts Options) *Manager {
 	t.Helper()
-	return openOn(t, opts, s.clients(t)...)
+	m := openOn(t, opts, s.clients(t)...)
+	for _, master := range m.masters.(*quorum).masters {
+		master.maxSilence = time.Minute
+	}
+	return m
 }
 
 func openOn(t *testing.T, opts Options, clients ...redis.UniversalClient) *Manager {

@@ -20,7 +20,7 @@ func TestLock_does_not_wait_for_a_silent_master(t *testing.T) {
 		t.Run(fmt.Sprint("master ", silent), func(t *testing.T) {
 			t.Parallel()
 			s := startMasters(t, 3)
-			holder, waiter := s.open(t, longLeases), s.open(t, longLeases)
+			holder, waiter := openOn(t, longLeases, s.clients(t)...), openOn(t, longLeases, s.clients(t)...)
 			must(t, s[silent].Pause())
 			defer func() { _ = s[silent].Resume() }()
 			answering := s[(silent+1)%3].ControlClient(t)
