@@ -32,8 +32,8 @@ func TestNotifier_serves_the_other_masters_of_a_cluster_while_one_is_away(t *tes
 			}
 			client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{cluster.Nodes()[0].Addr()}, ContextTimeoutEnabled: true})
 			t.Cleanup(func() { _ = client.Close() })
-			p := openPublisher(t, client, PublisherOptions{DrainTimeout: time.Millisecond})
-			h := openHub(t, client, SubscriberOptions{})
+			p := openPublisher(t, client, PublisherOptions{Timeout: 3 * time.Second, DrainTimeout: time.Millisecond})
+			h := openHub(t, client, SubscriberOptions{Timeout: 3 * time.Second})
 			failing := masterOfKey(t, cluster, h.log.space.Active())
 			var stuck []string
 			served := make(map[string]*Subscription)

@@ -1,8 +1,10 @@
 package notifier
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -30,7 +32,7 @@ func embedded(t *testing.T) (*miniredis.Miniredis, *redis.Client) {
 
 func clientOf(t *testing.T, server *miniredis.Miniredis) *redis.Client {
 	t.Helper()
-	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
+	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1, ReadTimeout: testTimeout})
 	t.Cleanup(func() { _ = client.Close() })
 	return client
 }
@@ -38,6 +40,7 @@ func clientOf(t *testing.T, server *miniredis.Miniredis) *redis.Client {
 func openPublisher(t *testing.T, client redis.UniversalClient, o PublisherOptions) *BackgroundPublisher {
 	t.Helper()
 	o.Registerer, o.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
+	o.Timeout = cmp.Or(o.Timeout, testTimeout)
 	p, err := NewPublisher(client, o)
 	if err != nil {
 		t.Fatal(err)
@@ -49,6 +52,7 @@ func openPublisher(t *testing.T, client redis.UniversalClient, o PublisherOption
 func openHub(t *testing.T, client redis.UniversalClient, o SubscriberOptions) *Hub {
 	t.Helper()
 	o.Registerer, o.Logger = prometheus.NewRegistry(), slog.New(slog.DiscardHandler)
+	o.Timeout = cmp.Or(o.Timeout, testTimeout)
 	h, err := NewSubscriber(client, o)
 	if err != nil {
 		t.Fatal(err)
@@ -150,11 +154,13 @@ func wantNoEvent(t *testing.T, s *Subscription) {
 	}
 }
 
-// countRoundTrips counts the commands and pipelines of a client.
-func countRoundTrips(client *redis.Client) *atomic.Int32 {
+// countRoundTrips counts the commands and pipelines of a client, except those that have only the ignored commands.
+func countRoundTrips(client *redis.Client, ignored ...string) *atomic.Int32 {
 	count := new(atomic.Int32)
 	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		count.Add(1)
+		if slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return !slices.Contains(ignored, cmd.Name()) }) {
+			count.Add(1)
+		}
 		return send(ctx, cmds)
 	}))
 	return count

@@ -196,6 +196,7 @@ func TestOverview_verifies_as_many_logs_in_a_round_trip_as_its_link_allows(t *te
 	} {
 		s := newSteppedOverview(t)
 		testinfra.Must(t, s.publisher.Close(t.Context()))
+		s.Overview.hub.options.Timeout = 3 * time.Second // the default, in virtual time
 		s.Overview.hub.log.client.AddHook(redistest.OnPipeline(test.link.answer))
 		ids := make([]string, test.logs)
 		for i := range ids {

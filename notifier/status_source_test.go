@@ -162,13 +162,9 @@ func TestSubscribe_begins_with_all_states_of_the_source_while_another_subscripti
 	server.Close()
 	testinfra.Eventually(t, "the hub notices the outage", func() bool { return !h.Connected() })
 	late := mustSubscribe(t, h, "w", WithStatusSource(source))
-	select {
-	case ev := <-late.Events():
-		if ev.Status != StatusRunning || ev.Origin != OriginSource {
-			t.Errorf("got %+v; want RUNNING of the source", ev)
-		}
-	case <-time.After(time.Second):
-		t.Error("got no event; want RUNNING of the source")
+	watch := testinfra.StartStopwatch(t)
+	if ev := nextOf(t, late); ev.Status != StatusRunning || ev.Origin != OriginSource || watch.Elapsed() > time.Second {
+		t.Errorf("got %+v after %v; want RUNNING of the source within a second", ev, watch.Elapsed())
 	}
 	wantNoEvent(t, first)
 }

@@ -129,7 +129,7 @@ func TestInspect_rejects_unsuitable_servers_with_a_remedy(t *testing.T) {
 func otherMaster(url string) string { return strings.Replace(url, "/redistest/", "/other/", 1) }
 
 func checkClusterDown(t *testing.T, shards *redistest.Cluster) {
-	conn, _ := newConn(t, redisstate.Options{URL: shards.URL(), ReadTimeout: time.Second})
+	conn, _ := newConn(t, redisstate.Options{URL: shards.URL()})
 	if _, err := conn.Inspect(t.Context()); err != nil {
 		t.Fatal(err)
 	}

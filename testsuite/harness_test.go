@@ -208,7 +208,8 @@ func TestHoldLock_counts_against_schedule_to_close(t *testing.T) {
 		timeout, heldFor time.Duration
 		want             string // a pattern for the end of the error
 	}{
-		"just in time":    {timeout: 10 * time.Second, heldFor: 10*time.Second - time.Millisecond, want: "<nil>"},
+		// While an attempt runs, the SDK's timers run in real time. With a long wait, no earlier attempt is close to the release.
+		"just in time":    {timeout: 10 * time.Minute, heldFor: 10*time.Minute - time.Millisecond, want: "<nil>"},
 		"within LockWait": {timeout: 10 * time.Second, heldFor: time.Hour, want: timesOut},
 		"after LockWait":  {timeout: 2 * time.Minute, heldFor: time.Hour, want: timesOut + `.*\(type: LockContended, retryable: true\)`},
 	} {

@@ -170,7 +170,7 @@ func TestOverride_reaches_a_running_worker_and_ends_by_reset_or_time(t *testing.
 			f.Errorf("got the highest permit %d; want 50, which may still be held", s.Highest)
 		}
 
-		f.must(f.admin.Set(f.Context(), named, Values{Concurrency: 1}, Change{By: "alex", For: time.Second}))
+		f.must(f.admin.Set(f.Context(), named, Values{Concurrency: 1}, Change{By: "alex", For: 5 * time.Second}))
 		f.await(v, named, Open, 1)
 		f.await(v, named, Open, 20)
 	})

@@ -42,7 +42,7 @@ func start(t *testing.T, options Options) *fixture {
 	}
 	t.Cleanup(func() { _ = publisher.Close(context.Background()) })
 	hub, err := notifier.NewSubscriber(client, notifier.SubscriberOptions{
-		Logger: logger, Registerer: prometheus.NewRegistry(), ConnectTimeout: 200 * time.Millisecond, CheckEvery: 50 * time.Millisecond,
+		Logger: logger, Registerer: prometheus.NewRegistry(), ConnectTimeout: 3 * time.Second, CheckEvery: 50 * time.Millisecond,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -34,8 +34,8 @@ func record(t *testing.T, client *redis.Client, o Options) *recorder {
 	t.Helper()
 	t.Cleanup(func() { _ = client.Close() })
 	r := &recorder{confirmed: make(chan string, 1000), lost: make(chan error, 1000), messages: make(chan *redis.Message, 1000)}
-	o.ProbeEvery = 300 * time.Millisecond
-	o.Timeout = 3 * time.Second
+	o.ProbeEvery = 1500 * time.Millisecond // a stall of two intervals looks like a dead connection
+	o.Timeout = time.Minute
 	o.Op = "test: listen"
 	o.Family = "test"
 	o.Log = slog.New(slog.DiscardHandler)

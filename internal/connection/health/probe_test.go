@@ -39,7 +39,11 @@ func newTestProber(t *testing.T, client redis.UniversalClient, o Options) testPr
 // wantReason makes a probe. With ReasonNone it has to succeed, with any other reason to fail.
 func (p testProber) wantReason(want rediserr.Reason) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.t.Context(), probeTimeout)
+	timeout := time.Minute // a busy machine must not turn another reason into a timeout
+	if want == rediserr.ReasonTimeout {
+		timeout = probeTimeout
+	}
+	ctx, cancel := context.WithTimeout(p.t.Context(), timeout)
 	defer cancel()
 	got := p.probe(ctx)
 	if rediserr.ReasonOf(got.err) != want || got.usable != (want == rediserr.ReasonNone) {

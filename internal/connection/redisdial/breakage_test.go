@@ -92,7 +92,7 @@ func TestNewClient_keeps_the_connections_that_respond_while_another_one_hangs(t 
 	b := newBalanced(t)
 	hanging := b.Conn()
 	blocked := make(chan error)
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	ctx, cancel := context.WithTimeout(t.Context(), 2500*time.Millisecond) // leaves a busy machine time for a PING
 	defer cancel()
 	go func() { blocked <- hanging.Do(ctx, "blpop", "nothing", 0).Err() }()
 

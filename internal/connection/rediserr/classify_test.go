@@ -121,7 +121,7 @@ func connectionErrors(t *testing.T) map[string]error {
 	return map[string]error{
 		"refused":         ping(refusing.Addr().String()),
 		"hung up":         ping(listen(t, "").Addr().String()),
-		"silent":          ping(silent.Addr().String()),
+		"silent":          newClient(t, silent.Addr().String()).WithTimeout(200 * time.Millisecond).Ping(t.Context()).Err(),
 		"not Redis":       ping(listen(t, "HTTP/1.1 400 Bad Request\r\n\r\n").Addr().String()),
 		"pool exhausted":  poolTimeout(t),
 		"no such host":    &net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}},

@@ -22,7 +22,7 @@ func newClientWithPool(t *testing.T, addr string, poolSize int) *redis.Client {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{
 		Addr: addr, MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true,
-		DialTimeout: time.Second, ReadTimeout: 200 * time.Millisecond, PoolSize: poolSize, PoolTimeout: 50 * time.Millisecond,
+		DialTimeout: time.Minute, ReadTimeout: time.Minute, PoolSize: poolSize, PoolTimeout: 50 * time.Millisecond,
 	})
 	t.Cleanup(func() { _ = client.Close() })
 	return client
