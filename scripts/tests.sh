@@ -1,18 +1,23 @@
 #!/usr/bin/env bash
 # Runs `go test` with the given flags in each module, and reports what failed.
-# usage: scripts/tests.sh [GO TEST FLAG...]   (inside testservers, see the Makefile)
+# usage: scripts/tests.sh -tags TAGS [GO TEST FLAG...]   (inside testservers, see the Makefile)
 #   AT_ONCE=1   how many of the nested modules run concurrently
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
-# The compiler is faster with fewer garbage collections. The linter runs vet.
+# test_module MODULE -tags TAGS [GO TEST FLAG...]
 test_module() {
-	go -C "$1" test -vet=off -toolexec 'env GOGC=300' "${@:2}" ./... | { grep --text --line-buffered -v 'no test files' || true; }
+	local module=$1 tags=$3 packages
+	# Go would also compile the packages without tests, such as the benchmarks with all their peers. The linter checks those.
+	packages=$(go -C "$module" list -e -tags "$tags" -f '{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}}{{end}}' ./...) || return
+	[ -n "$packages" ] || return 0
+	# The compiler and the linker are faster with fewer garbage collections. The linter runs vet.
+	go -C "$module" test -vet=off -toolexec 'env GOGC=off GOMEMLIMIT=1GiB' "${@:2}" $packages
 }
 export -f test_module
 
 code=0
 test_module . "$@" || code=1
-printf '%s\n' bench examples/pgstate migrate browser |
-	xargs -P "${AT_ONCE:-1}" -I MODULE bash -o pipefail -c 'test_module "$@"' - MODULE "$@" || code=1
+printf '%s\n' migrate examples/pgstate bench browser |
+	xargs -P "${AT_ONCE:-1}" -I MODULE bash -c 'test_module "$@"' - MODULE "$@" || code=1
 exit $code

@@ -96,7 +96,7 @@ test_on() {
 	if [ $# -gt 0 ]; then
 		tests=(go test -vet=off -timeout 30m)
 	fi
-	"${run[@]}" "${tests[@]}" "${flags[@]}" -tags integration -skip "$suite" "$@" || passed=false
+	"${run[@]}" "${tests[@]}" -tags integration "${flags[@]}" -skip "$suite" "$@" || passed=false
 	"${run[@]}" go test -vet=off -timeout 30m "${flags[@]}" -tags integration,nightly -run "$suite" ./internal/e2e || passed=false
 	summarize "$passed" "$versions"
 }
