@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"sync/atomic"
 	"testing"
 
@@ -71,12 +70,8 @@ func TestPage_and_recipe_recover_from_an_outage_behind_Authorize(t *testing.T) {
 		return nil
 	}})
 	must(t, err)
-	server := httptest.NewServer(http.StripPrefix("/live", live))
-	t.Cleanup(server.Close)
-	recipe, err := os.ReadFile("../examples/service/watch.js")
-	must(t, err)
-	page := openPage(t, server.URL+"/live/?workflow=order")
-	page.run(string(recipe) + `watch('order', event => { window.last = event.status }).catch(() => { window.last = 'rejected' })`)
+	page, server := openWithRecipe(t, live, "?workflow=order")
+	page.run(`watch('order', event => { window.last = event.status }).catch(() => { window.last = 'rejected' })`)
 	page.waitUntil(`window.last === 'RUNNING'`)
 	page.waitForText("#name", "order")
 
