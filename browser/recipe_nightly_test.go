@@ -20,7 +20,7 @@ func openWithRecipe(t *testing.T, live http.Handler, query string) (*tab, *httpt
 	recipe, err := os.ReadFile("../examples/service/watch.js")
 	must(t, err)
 	page := openPage(t, server.URL+"/live/"+query)
-	page.run(string(recipe))
+	page.run(string(recipe) + "window.watch = watch")
 	return page, server
 }
 
