@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/redisdial"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
@@ -19,7 +20,11 @@ func TestMasters_are_watched_one_by_one_and_only_on_demand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const onFirst, onSecond = "b", "a"
 		slots := []redis.ClusterSlot{{End: 8000, Nodes: []redis.ClusterNode{{Addr: "first:1"}}}, {Start: 8001, End: 16383, Nodes: []redis.ClusterNode{{Addr: "second:1"}}}}
-		cluster := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil }})
+		cluster := redis.NewClusterClient(&redis.ClusterOptions{
+			ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil },
+			// Otherwise go-redis looks up the names in DNS, which ties Go's resolver to this synctest bubble.
+			MaintNotificationsConfig: redisdial.NoMaintenance(),
+		})
 		defer cluster.Close()
 		var isUp, firstIsBack atomic.Bool
 		var writes atomic.Int64
