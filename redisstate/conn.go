@@ -2,7 +2,6 @@ package redisstate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/connection/health"
 	"github.com/compozy/temporal-redis/internal/connection/redisdial"
-	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/connection/redishook"
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/connection/sentinel"
@@ -27,7 +25,7 @@ type Conn struct {
 	kind     redisurl.Kind
 	log      *slog.Logger
 	health   Health
-	close    func() error
+	close    func()
 
 	// The following fields are set only if Connect created the client.
 	dialer         *redisdial.Dialer
@@ -94,11 +92,11 @@ func Connect(_ context.Context, o Options) (*Conn, error) {
 	}
 	stopClassifying := health.ClassifyUnknownReplies(c.client, monitor, healthOptions)
 
-	c.close = sync.OnceValue(func() error {
+	c.close = sync.OnceFunc(func() {
 		stopClassifying()
 		stopObserving()
-		monitorErr := monitor.Close() // close the monitor first, since it uses the client
-		return errors.Join(monitorErr, c.closeOwnClient())
+		monitor.Close() // close the monitor first, since it uses the client
+		c.closeOwnClient()
 	})
 	return c, nil
 }
@@ -110,11 +108,9 @@ func (c *Conn) Client() redis.UniversalClient { return c.client }
 func (c *Conn) Endpoint() string { return c.endpoint }
 
 // Close stops Health and closes the client, unless the application passed it in. It also stops an embedded Redis if
-// no other Conn uses it. It is safe to call Close more than once.
+// no other Conn uses it. It is safe to call Close more than once. A broken connection does not make it fail.
 func (c *Conn) Close() error {
-	if err := c.close(); err != nil && !errors.Is(err, redis.ErrClosed) {
-		return rediserr.Wrap(context.Background(), "redisstate: close", "connection", err)
-	}
+	c.close()
 	return nil
 }
 
@@ -178,11 +174,12 @@ func isQuoted(password string) bool { return strings.Trim(password, "\"' \t\r\n"
 func (c *Conn) ownsClient() bool { return c.dialer != nil }
 
 // closeOwnClient closes what open created.
-func (c *Conn) closeOwnClient() error {
+func (c *Conn) closeOwnClient() {
 	if !c.ownsClient() {
-		return nil
+		return
 	}
-	err := c.client.Close()
+	// An error only means that the client was closed already, or that a connection had broken. All sockets are closed anyway.
+	_ = c.client.Close()
 	c.dialer.Close()
 	if c.master != nil {
 		c.master.Close()
@@ -190,7 +187,6 @@ func (c *Conn) closeOwnClient() error {
 	if c.embedded != nil {
 		c.embedded.release()
 	}
-	return err
 }
 
 // Health returns the health of this connection. Call its Start first.

@@ -3,6 +3,7 @@ package redisstate
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 )
 
@@ -130,6 +133,28 @@ func TestClose_succeeds_if_the_application_has_closed_the_client(t *testing.T) {
 	conn := connect(t, o)
 	must(t, conn.Client().Close())
 	must(t, conn.Close())
+}
+
+// A connection whose login has failed has closed itself, but is still in the pool for a moment.
+func TestClose_succeeds_while_a_login_fails(t *testing.T) {
+	t.Parallel()
+	o := quiet()
+	o.URL = "redis://" + loopback.Serve(t, func(conn net.Conn) { _ = conn.Close() }).Addr().String()
+	conn := connect(t, o)
+	// The hook also sees the commands of the login.
+	conn.Client().AddHook(redistest.OnCommand(func(ctx context.Context, cmd redis.Cmder, send redis.ProcessHook) error {
+		err := send(ctx, cmd)
+		if closeErr := conn.Close(); closeErr != nil {
+			t.Errorf("got %v from Close; want nil", closeErr)
+		}
+		return err
+	}))
+	if err := conn.Client().Ping(t.Context()).Err(); err == nil {
+		t.Fatal("got no error from a server that closes each connection")
+	}
+	if err := conn.Client().Ping(t.Context()).Err(); !errors.Is(err, redis.ErrClosed) {
+		t.Errorf("got %v; want a closed client", err)
+	}
 }
 
 func TestConn_recognizes_the_deployment_of_the_applications_client(t *testing.T) {

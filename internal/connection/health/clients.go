@@ -84,11 +84,11 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	// A server that is no Cluster node any more causes a permanent error, which does not count as an outage.
 	isWrongServer := rediserr.IsReply(r.err) && rediserr.Classify(context.Background(), r.err) == rediserr.Permanent
 	if (!r.usable || isWrongServer) && c.needsNewClient(reason) {
-		_ = c.closeOwn()
+		c.closeOwn()
 	}
 	switch {
 	case reason == rediserr.ReasonTimeout && c.spareResult.isBetterThan(r):
-		_ = c.closeOwn()
+		c.closeOwn()
 		c.own = c.takeSpare()
 	case reason == rediserr.ReasonTimeout:
 		c.connectSpare(r)
@@ -139,10 +139,10 @@ func (c *clients) takeSpare() redis.UniversalClient {
 }
 
 // close closes all clients except the monitored one.
-func (c *clients) close() error {
+func (c *clients) close() {
 	c.traffic.cancel()
 	c.closeSpare()
-	return c.closeOwn()
+	c.closeOwn()
 }
 
 func (c *clients) closeSpare() {
@@ -151,13 +151,11 @@ func (c *clients) closeSpare() {
 	}
 }
 
-func (c *clients) closeOwn() error {
-	if c.own == nil {
-		return nil
+func (c *clients) closeOwn() {
+	if c.own != nil {
+		_ = c.own.Close()
+		c.own = nil
 	}
-	err := c.own.Close()
-	c.own = nil
-	return err
 }
 
 // hasOneConnection reports whether a client can have only one connection to each server.

@@ -98,7 +98,7 @@ func monitorOnNetwork(t *testing.T, isCluster, isHost bool, handshake time.Durat
 	m := New(client, o)
 	m.Start()
 	t.Cleanup(func() {
-		_ = m.Close()
+		m.Close()
 		_ = client.Close()
 		advance(time.Minute)
 		if n.open() > 0 {
@@ -258,7 +258,7 @@ func TestProbes_switch_to_the_spare_client_only_if_it_reaches_more_masters(t *te
 		if isTaken := c.spare == nil; isTaken != isBetter {
 			t.Errorf("%+v: the probes use the spare: %t; want %t", ofSpare, isTaken, isBetter)
 		}
-		_ = c.close()
+		c.close()
 	}
 }
 
@@ -291,7 +291,7 @@ func TestClients_connect_the_monitored_client_only_where_that_delays_no_recovery
 			if got := c.traffic.isBusy.Load(); got != test.want {
 				t.Errorf("%s: the %T connects: %t; want %t", name, client, got, test.want)
 			}
-			_ = c.close()
+			c.close()
 			_ = client.Close()
 		}
 	}

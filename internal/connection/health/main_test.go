@@ -68,7 +68,7 @@ func testOptions(t *testing.T) Options {
 	return Options{Address: "redsi:6379", Name: "configs", Space: space, Log: slog.New(slog.DiscardHandler), Metrics: tel.Metrics}
 }
 
-func closeNothing() error { return nil }
+func closeNothing() {}
 
 // start returns a monitor that is up.
 func start(t *testing.T) *testMonitor {
@@ -88,11 +88,7 @@ func startWith(t *testing.T, first result) *testMonitor {
 	m.metrics = o.Metrics
 	m.Monitor = newMonitor(m.fakeProbe, closeNothing, m.pool.Load, o)
 	m.Start()
-	t.Cleanup(func() {
-		if err := m.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	t.Cleanup(m.Close)
 	synctest.Wait() // for the first probe
 	return m
 }

@@ -32,7 +32,7 @@ type testProber struct {
 func newTestProber(t *testing.T, client redis.UniversalClient, o Options) testProber {
 	p := newProber(client, o)
 	p.status = func() Status { return Status{} }
-	t.Cleanup(func() { _ = p.close() })
+	t.Cleanup(p.close)
 	return testProber{p, t}
 }
 
