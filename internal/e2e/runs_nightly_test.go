@@ -4,12 +4,14 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
+	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -89,7 +91,11 @@ func (s *setup) startAgain(ctx context.Context, t *testing.T, random *rand.Rand,
 		o.CronSchedule = "@every 1s"
 		s.startWith(ctx, t, o, chainOfRuns, continues, fails)
 		<-time.After(time.Duration(random.IntN(3000)) * time.Millisecond) // any moment of any run
-		must(t, s.client.TerminateWorkflow(ctx, o.ID, "", ""))
+		err := s.client.TerminateWorkflow(ctx, o.ID, "", "")
+		// Continue-as-new drops the schedule, so such a workflow may have ended by itself.
+		if hasEnded := continues > 0 && errors.As(err, new(*serviceerror.NotFound)); !hasEnded {
+			must(t, err)
+		}
 		return s.client.GetWorkflow(ctx, o.ID, "")
 	case 3:
 		o.RetryPolicy = &temporal.RetryPolicy{InitialInterval: brief, MaximumAttempts: 2}
