@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -41,7 +42,10 @@ func main() {
 		all := open(ctx, plugin, args[0]).read(ctx)
 		check(json.NewEncoder(os.Stdout).Encode(all))
 	}
-	check(plugin.Close(ctx))
+	err := plugin.Close(ctx)
+	if isExpected := os.Getenv("CLOSE_MAY_FAIL") != "" && errors.Is(err, net.ErrClosed); !isExpected {
+		check(err)
+	}
 }
 
 // laterWorkflows are the workflows in the files that only later releases are built with.
