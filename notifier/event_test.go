@@ -46,6 +46,48 @@ func TestEvent_has_a_bound_for_every_text_and_time(t *testing.T) {
 	}
 }
 
+// The test finds the fields by reflection, so it also covers those that are added later.
+func TestDetached_shares_no_memory_with_the_event(t *testing.T) {
+	t.Parallel()
+	var ev Event
+	var fill func(field reflect.Value)
+	fill = func(field reflect.Value) {
+		switch {
+		case field.Kind() == reflect.Bool, field.CanInt(), field.Type() == reflect.TypeFor[time.Time]():
+		case field.Kind() == reflect.Pointer:
+			field.Set(reflect.New(field.Type().Elem()))
+			fill(field.Elem())
+		case field.Kind() == reflect.Struct:
+			for _, inner := range field.Fields() {
+				fill(inner)
+			}
+		default:
+			field.Set(reflect.ValueOf("text").Convert(field.Type())) // panics for a type that needs a case of its own
+		}
+	}
+	var compare func(name string, original, copied reflect.Value)
+	compare = func(name string, original, copied reflect.Value) {
+		kind := original.Kind()
+		refersToMemory := kind == reflect.String || kind == reflect.Slice || kind == reflect.Pointer
+		if refersToMemory && original.UnsafePointer() == copied.UnsafePointer() {
+			t.Errorf("%s is shared; copy it in detached or unshared", name)
+		}
+		original, copied = reflect.Indirect(original), reflect.Indirect(copied)
+		if original.Kind() == reflect.Struct && original.Type() != reflect.TypeFor[time.Time]() {
+			for field, value := range original.Fields() {
+				compare(name+"."+field.Name, value, copied.FieldByIndex(field.Index))
+			}
+		}
+	}
+
+	fill(reflect.ValueOf(&ev).Elem())
+	copied := detached(ev)
+	compare("Event", reflect.ValueOf(ev), reflect.ValueOf(copied))
+	if !reflect.DeepEqual(copied, ev) {
+		t.Errorf("got %+v; want %+v", copied, ev)
+	}
+}
+
 func TestEvent_TaskKey(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -3,6 +3,7 @@ package notifier
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/bridge/reason"
@@ -72,6 +73,7 @@ func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <
 	if _, ok := source.(WorkerSource); !ok {
 		return nil
 	}
+	workflowID = strings.Clone(workflowID) // the goroutine outlives this call
 	queues := make(chan string)
 	go func() {
 		again := time.NewTicker(watchWorkersEvery)
