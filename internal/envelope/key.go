@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 )
@@ -42,7 +43,7 @@ func NewKey(id string, secret []byte) (*Key, error) {
 	}
 	block := must(aes.NewCipher(secret))
 	aead := must(cipher.NewGCMWithRandomNonce(block))
-	return &Key{ID: id, mark: markOf(id, secret), aead: aead}, nil
+	return &Key{ID: strings.Clone(id), mark: markOf(id, secret), aead: aead}, nil
 }
 
 // markOf returns the length of the id, the id and the check bytes.
