@@ -76,7 +76,7 @@ type description struct {
 func describe(r *http.Request, owner string) description {
 	b := bodyOf(r)
 	use := apirequest.ModelUseOf(r, b)
-	host := strings.ToLower(r.URL.Host)
+	host := strings.Clone(strings.ToLower(r.URL.Host)) // the account and the metrics outlive the request
 	if owner == "" {
 		owner = apirequest.CredentialOf(r)
 	}

@@ -3,14 +3,17 @@ package accounts
 import (
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
-func describePost(url, body string, headers ...string) (key, cost) {
-	r, _ := http.NewRequest(http.MethodPost, url, strings.NewReader(body))
+func describePost(address, body string, headers ...string) (key, cost) {
+	r, _ := http.NewRequest(http.MethodPost, address, strings.NewReader(body))
 	for _, line := range headers {
 		name, value, _ := strings.Cut(line, ": ")
 		r.Header.Set(name, value)
@@ -152,5 +155,22 @@ func TestUpload_whose_GetBody_returns_copies_has_them_closed(t *testing.T) {
 		if open != 0 {
 			t.Errorf("%s: %d copies are open; want none", name, open)
 		}
+	}
+}
+
+func TestHost_is_copied_because_the_caller_may_reuse_its_URL(t *testing.T) {
+	t.Parallel()
+	host, buffer := testinfra.ReusedString("one.example")
+	account := describe(&http.Request{URL: &url.URL{Host: host}}, "").key
+	hosts := unlimitedHosts{open: []*Registry{{}}}
+	hosts.first(host)
+
+	copy(buffer, "two")
+
+	if account.host != "one.example" {
+		t.Errorf("got the account's host %q; want one.example", account.host)
+	}
+	if hosts.first("one.example") != nil {
+		t.Error("got a second warning of a request without the context of an activity; want one for each host")
 	}
 }

@@ -2,6 +2,7 @@ package accounts
 
 import (
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -50,6 +51,6 @@ func (u *unlimitedHosts) first(host string) *Registry {
 	if u.warned == nil {
 		u.warned = make(map[string]bool)
 	}
-	u.warned[host] = true
+	u.warned[strings.Clone(host)] = true
 	return u.open[len(u.open)-1]
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/converter"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 func TestBudget_starts_over_after_a_success_and_two_minutes_without_a_failure(t *testing.T) {
@@ -32,6 +34,26 @@ func TestBudget_starts_over_after_a_success_and_two_minutes_without_a_failure(t 
 			}
 		}
 	})
+}
+
+func TestBudget_stays_with_a_target_whose_id_the_caller_reuses(t *testing.T) {
+	t.Parallel()
+	for name, targetOf := range map[string]func(id string) converter.StorageDriverTargetInfo{
+		"a workflow": func(id string) converter.StorageDriverTargetInfo {
+			return converter.StorageDriverWorkflowInfo{WorkflowID: id, RunID: id}
+		},
+		"a standalone activity": func(id string) converter.StorageDriverTargetInfo {
+			return converter.StorageDriverActivityInfo{ActivityType: id, ActivityID: id, RunID: id}
+		},
+	} {
+		var counts byteCounts
+		id, buffer := testinfra.ReusedString("one")
+		counts.add(targetOf(id), 100)
+		copy(buffer, "two")
+		if got := counts.get(targetOf("one")); got != 100 {
+			t.Errorf("%s: got %d bytes; want 100", name, got)
+		}
+	}
 }
 
 func TestBudget_is_shared_by_payloads_whose_sender_is_unknown(t *testing.T) {
