@@ -1,8 +1,10 @@
 package worker_test
 
 import (
+	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,6 +12,8 @@ import (
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/trace/noop"
 
+	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -71,5 +75,25 @@ func TestPlugin_warns_once_of_fields_of_Events_that_it_overwrites(t *testing.T) 
 				t.Errorf("got %d warnings; want one with %s:\n%s", warnings, test.want, log)
 			}
 		})
+	}
+}
+
+// The handler's call is Close, which also shows that a worker does not start on a plugin that was closed meanwhile.
+func TestPlugin_can_be_called_by_the_log_handler_while_it_opens(t *testing.T) {
+	t.Parallel()
+	var plugin *worker.Plugin
+	var hasWarned, isClosed atomic.Bool
+	o := testOptions()
+	o.Events.ChannelPrefix = "overwritten"
+	o.Logger = telemetrytest.LoggerFunc(func() {
+		if !hasWarned.Swap(true) {
+			go func() { isClosed.Store(plugin.Close(t.Context()) == nil) }()
+			testinfra.Eventually(t, "the handler's call has returned", isClosed.Load)
+		}
+	})
+	plugin = newPlugin(t, o)
+
+	if err := newWorker(t, plugin).start(); !errors.Is(err, worker.ErrClosed) {
+		t.Errorf("got %v; want ErrClosed", err)
 	}
 }
