@@ -5,11 +5,15 @@ package browser
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/servicestack"
+	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/notifier/web"
 )
 
 // Chromium opens six connections to a host, so a page that leaves its streams open hangs after six workflows.
@@ -39,4 +43,50 @@ func TestService_follows_ten_workflows_in_a_row(t *testing.T) {
 	page.waitUntil(`window.rejection === 'cannot watch beta/1'`)
 	page.click("a")
 	page.waitForText("#list", "Ended 10")
+}
+
+// The open tasks of a workflow that fails or is terminated get no final event.
+func TestService_shows_the_unfinished_tasks_of_an_ended_workflow_as_canceled(t *testing.T) {
+	const want = `report: FAILED
+paragraph-1: SUCCESS
+paragraph-2: FAILED
+paragraph-3: CANCELED
+paragraph-4: CANCELED
+paragraph-5: CANCELED
+paragraph-6: CANCELED`
+	s := newScene(t)
+	report := s.start("report", "summarizeDocument", "", 1)
+	s.flush()
+	page := openServicePage(t, s, "report")
+	page.click("button")
+	page.waitForText("#progress", "report: RUNNING")
+
+	report.done(0, 1, "paragraph-1").
+		task(1, "paragraph-2", 1, notifier.StatusFailed, "busy").
+		task(1, "paragraph-3", 1, notifier.StatusRunning, "").
+		publish(1, notifier.Event{Kind: notifier.KindProgress, TaskID: "paragraph-3", Attempt: 1, Data: []byte("1")}).
+		task(1, "paragraph-4", 1, notifier.StatusWaiting, "lock").
+		task(1, "paragraph-5", 1, notifier.StatusPaused, "redis").
+		task(1, "paragraph-6", 0, notifier.StatusPending, "").
+		status(2, notifier.StatusFailed, "terminated")
+	page.waitForText("#summary", "terminated")
+	if got := get[string](page, `document.querySelector('#progress').textContent`); got != want {
+		t.Errorf("the page shows\n%s\nwant\n%s", got, want)
+	}
+}
+
+// openServicePage opens the page of examples/service. Its button starts nothing, and follows a workflow of the scene.
+func openServicePage(t *testing.T, s *scene, workflowID string) *tab {
+	t.Helper()
+	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
+	must(t, err)
+	live, err := web.NewHandler(hub, web.Options{})
+	must(t, err)
+	mux := http.NewServeMux()
+	mux.Handle("GET /", http.FileServer(http.Dir("../examples/service")))
+	mux.Handle("GET /live/", http.StripPrefix("/live", live))
+	mux.HandleFunc("POST /summaries", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "%q", workflowID) })
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return openPage(t, server.URL)
 }
