@@ -57,9 +57,19 @@ func TestStandaloneActivity_waits_for_a_lock_without_a_server(t *testing.T) {
 	lockKey := func(activity.Info) (string, error) { return "report", nil }
 	env := testsuite.NewActivityEnvironment(t, testsuite.Options{Plugin: worker.Options{DefaultPolicy: interceptors.Critical, LockKey: lockKey}})
 	env.SetExecuteActivitiesInWorkflow(false)
-	report := func(context.Context) error { return nil }
+	var isReleased atomic.Bool
+	report := func(context.Context) error {
+		if !isReleased.Load() {
+			t.Error("the activity has started while the test holds its lock")
+		}
+		return nil
+	}
 	env.RegisterActivity(report)
-	time.AfterFunc(2*time.Second, env.HoldLock("report"))
+	release := env.HoldLock("report")
+	time.AfterFunc(2*time.Second, func() {
+		isReleased.Store(true)
+		release()
+	})
 
 	_, err := env.ExecuteActivity(report)
 	testinfra.Must(t, err)
