@@ -43,10 +43,10 @@ func Command(s cli.Streams, env cli.Lookup) *cobra.Command {
 			"The list also names lock masters that have restarted and grant no locks yet.\n\n" +
 			"With --temporal, a line below the table explains each probable deadlock of RunLocked and RunLimited, and has the command " +
 			"that ends it. With --json, the holds of one deadlock have the same number in the field \"deadlock\". " +
-			"The search reads the pending activities, histories and open children of the holders that others wait for, until --timeout. " +
-			"The search reports a hold only if all pending activities inside it are stuck waiting for locks or permits. " +
-			"If the hold has none, the search applies that rule to the pending activities of all of the workflow's descendants. " +
-			"So it can miss a deadlock that involves one child while another child is running an activity or a workflow task.\n\n" +
+			"The search reads the pending activities, histories and open children of the holders that others wait for. It stops at --timeout. " +
+			"It reports a hold only if all pending activities inside the hold are stuck waiting for locks or permits. " +
+			"If the hold has no pending activities, those of the workflow's descendants count instead. " +
+			"So the search can miss a deadlock in one child workflow while another child is busy.\n\n" +
 			"Workers report their waiters to the main Redis, so with REDIS_LOCK_URLS also set REDIS_URL. " +
 			"For the limits of task queues, see temporal-redis limits.",
 		Args: cobra.ExactArgs(0),
