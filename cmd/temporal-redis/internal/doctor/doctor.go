@@ -74,7 +74,8 @@ func Command(s cli.Streams, env cli.Lookup) *cobra.Command {
 		"host:port of a Temporal server to check as well; or env, to connect as the temporal CLI does, with TLS and API keys (default: none)")
 	f.StringVar(&d.TemporalProfile, "temporal-profile", "", "check the Temporal server of this profile of the temporal CLI")
 	f.StringVar(&d.queue, "task-queue", "", "with --temporal: check which workers of this task queue lack the plugin")
-	f.BoolVar(&d.speed, "speed", false, "with --temporal: run two small workflows, to time a step and to check that a running attempt can get more time")
+	f.BoolVar(&d.speed, "speed", false,
+		"with --temporal: run two small workflows, to time a step and to check that a waiting activity can get more time and be requeued")
 	return cmd
 }
 

@@ -93,7 +93,7 @@ func diagnoseTemporal(err error) (problem, remedy string) {
 
 // runWorkflow runs a workflow and its activity on a worker and a task queue of their own. result may be nil.
 func runWorkflow(ctx context.Context, c client.Client, timeout time.Duration, workflowFunc, activityFunc, result any) error {
-	name := fmt.Sprint(doctorName, "-", time.Now().UnixNano())
+	name := uniqueName()
 	w := sdkworker.New(c, name, sdkworker.Options{})
 	w.RegisterActivity(activityFunc)
 	w.RegisterWorkflowWithOptions(workflowFunc, workflow.RegisterOptions{Name: doctorName})
@@ -108,3 +108,6 @@ func runWorkflow(ctx context.Context, c client.Client, timeout time.Duration, wo
 	}
 	return run.Get(ctx, result)
 }
+
+// uniqueName returns a name for a test workflow and its task queue.
+func uniqueName() string { return fmt.Sprint(doctorName, "-", time.Now().UnixNano()) }
