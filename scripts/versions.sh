@@ -3,7 +3,8 @@
 # go.mod. The next two have the newest Go, Temporal and libraries, with the newest Redis and the newest Valkey.
 # In the third run, Temporal ends the polls of a stopping worker itself, which is the default from 1.33 on.
 # The fourth run is like the first, but has the server of tools/embedded, and by default only the package internal/e2e.
-# The fifth has only the tests of undocumented behavior, on that server without the calls that Temporal plans to remove.
+# The fifth has only the tests of undocumented behavior and of doctor's check of it, on that server without the calls
+# that Temporal plans to remove.
 # If ONLY_EMBEDDED is set, those two are the only runs, and they have this machine's Go, or OLDEST_GO.
 # micromamba installs from conda-forge each program whose path is not in NEWEST_REDIS, NEWEST_VALKEY
 # or NEWEST_TEMPORAL. The oldest Temporal is built from tools/temporal, unless OLDEST_TEMPORAL has its path.
@@ -74,9 +75,12 @@ toolchain() {
 own_redis=$(command -v redis-server) || fail "there is no redis-server on PATH; run make deps-test"
 
 parallel=8
+# Go's default timeout of 10 minutes for a package is too short for a busy machine.
+timeout=30m
 # The tests that depend on Temporal's version run by themselves, since some of them are nightly ones. They cover
-# undocumented behavior, paused workflows (from server 1.30) and standalone activities (from 1.31).
-suite='^TestUndocumented_|PausedWorkflow|WorkflowThatIsPaused|InAStandaloneActivity'
+# undocumented behavior, doctor's check of it, paused workflows (from server 1.30) and standalone activities (from 1.31).
+suite='^TestUndocumented_|^TestExtension_|PausedWorkflow|WorkflowThatIsPaused|InAStandaloneActivity'
+suite_packages=(./internal/e2e ./cmd/temporal-redis/internal/doctor)
 
 # The tests start the redis-server that is first on PATH.
 mkdir -p "$dir/path"
@@ -95,12 +99,12 @@ test_on() {
 	echo "== $versions"
 	local run=(env GOWORK="$3" TEMPORAL_REDIS_TEST_TEMPORAL_CLI="$2" .build/testservers) passed=true
 	shift 4
-	local flags=(-count=1 -parallel "$parallel") tests=(scripts/tests.sh)
+	local flags=(-count=1 -parallel "$parallel" -timeout "$timeout") tests=(scripts/tests.sh)
 	if [ $# -gt 0 ]; then
-		tests=(go test -vet=off -timeout 30m)
+		tests=(go test -vet=off)
 	fi
 	"${run[@]}" "${tests[@]}" -tags integration "${flags[@]}" -skip "$suite" "$@" || passed=false
-	"${run[@]}" go test -vet=off -timeout 30m "${flags[@]}" -tags integration,nightly -run "$suite" ./internal/e2e || passed=false
+	"${run[@]}" go test -vet=off "${flags[@]}" -tags integration,nightly -run "$suite" "${suite_packages[@]}" || passed=false
 	summarize "$passed" "$versions"
 }
 
@@ -109,8 +113,8 @@ test_successors() {
 	local title="tools/embedded without UpdateActivityOptions, PauseActivity and UnpauseActivity" passed=true
 	echo "== $title"
 	EMBEDDED_ONLY_SUCCESSORS=1 TEMPORAL_REDIS_TEST_TEMPORAL_CLI=$1 GOTOOLCHAIN=$2 .build/testservers \
-		go test -vet=off -timeout 30m -count=1 -parallel "$parallel" -tags integration,nightly \
-		-run '^TestUndocumented_' -skip 'WaitLeavesTheNextAttemptItsOptions/an_operator' ./internal/e2e || passed=false
+		go test -vet=off -timeout "$timeout" -count=1 -parallel "$parallel" -tags integration,nightly \
+		-run '^TestUndocumented_|^TestExtension_' -skip 'WaitLeavesTheNextAttemptItsOptions/an_operator' "${suite_packages[@]}" || passed=false
 	summarize "$passed" "$title"
 }
 
