@@ -57,7 +57,11 @@ paragraph-6: CANCELED`
 	s := newScene(t)
 	report := s.start("report", "summarizeDocument", "", 1)
 	s.flush()
-	page := openServicePage(t, s, "report")
+	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
+	must(t, err)
+	live, err := web.NewHandler(hub, web.Options{})
+	must(t, err)
+	page := openServicePage(t, live, "report")
 	page.click("button")
 	page.waitForText("#progress", "report: RUNNING")
 
@@ -75,13 +79,30 @@ paragraph-6: CANCELED`
 	}
 }
 
-// openServicePage opens the page of examples/service. Its button starts nothing, and follows a workflow of the scene.
-func openServicePage(t *testing.T, s *scene, workflowID string) *tab {
+// During an outage of Redis, a status source reports the end of the workflow before the results of its tasks.
+func TestService_shows_the_results_that_follow_the_end_from_a_status_source(t *testing.T) {
+	const events = `data: {"kind": "status", "task_id": "paragraph-1", "call": 1, "status": "RUNNING"}
+
+data: {"kind": "status", "status": "FAILED", "reason": "terminated", "final": true, "origin": "temporal"}
+
+data: {"kind": "status", "task_id": "paragraph-1", "call": 1, "status": "SUCCESS", "final": true, "origin": "temporal"}
+
+`
+	page := openServicePage(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprint(w, events)
+	}), "report")
+	page.click("button")
+	page.waitForText("#summary", "terminated")
+	const want = "paragraph-1: SUCCESS\nreport: FAILED"
+	if got := get[string](page, `document.querySelector('#progress').textContent`); got != want {
+		t.Errorf("the page shows\n%s\nwant\n%s", got, want)
+	}
+}
+
+// openServicePage opens the page of examples/service. Its button starts nothing, and follows a workflow that live serves.
+func openServicePage(t *testing.T, live http.Handler, workflowID string) *tab {
 	t.Helper()
-	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
-	must(t, err)
-	live, err := web.NewHandler(hub, web.Options{})
-	must(t, err)
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServer(http.Dir("../examples/service")))
 	mux.Handle("GET /live/", http.StripPrefix("/live", live))
