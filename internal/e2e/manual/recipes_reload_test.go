@@ -1,6 +1,7 @@
 package manual
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,28 +19,31 @@ import (
 // Load configs again from the Source.
 
 func reloadConfigs(ctx context.Context, store *redisstate.Store, source redisstate.Source) error {
+	var errs []error
 	for key, err := range store.Scan(ctx, redisstate.Scope{}) {
-		if err != nil {
-			return err
+		if err == nil {
+			err = reloadConfig(ctx, store, source, key)
 		}
-		if err := reloadConfig(ctx, store, source, key); errors.Is(err, temporalredis.ErrNotFound) {
+		if errors.Is(err, temporalredis.ErrNotFound) {
 			log.Printf("kept %q, which the Source does not have", key.ID)
 		} else if err != nil {
-			return fmt.Errorf("reload %q: %w", key.ID, err)
+			errs = append(errs, fmt.Errorf("reload %q: %w", key.ID, err))
 		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 func reloadConfig(ctx context.Context, store *redisstate.Store, source redisstate.Source, key temporalredis.Key) error {
+	stored, err := store.Get(ctx, key)
+	if err != nil {
+		return err
+	}
 	entry, err := source.Load(ctx, key)
 	if err != nil {
 		return err
 	}
-	entry.ID = key.ID
-	right, refErr := store.RefOf(entry)
-	stored, getErr := store.Get(ctx, key)
-	if err := errors.Join(refErr, getErr); err != nil || stored.Ref == right {
+	entry.ID, entry.Workflow = key.ID, cmp.Or(entry.Workflow, stored.Workflow)
+	if right, err := store.RefOf(entry); err != nil || right == stored.Ref {
 		return err
 	}
 	log.Printf("replacing %s@%s", key.ID, stored.Ref.Digest)
@@ -56,19 +60,26 @@ func TestRecipe_of_reloading_replaces_wrong_configs_and_loses_none(t *testing.T)
 	testinfra.Must(t, err)
 	defer writer.Close()
 	before, err := writer.Set(ctx,
-		temporalredis.Entry{ID: "wrong", Value: "of another tenant"},
+		temporalredis.Entry{ID: "wrong", Workflow: "order", Value: "of another tenant"},
 		temporalredis.Entry{ID: "right", Workflow: "order", Value: "of right"},
+		temporalredis.Entry{ID: "broken", Value: "of broken"},
 		temporalredis.Entry{ID: "only-in-redis", Value: "of only-in-redis"},
 	)
 	testinfra.Must(t, err)
+	errBroken := errors.New("the row is broken")
 	source := temporalredis.SourceFunc(func(_ context.Context, key temporalredis.Key) (temporalredis.Entry, error) {
-		if key.ID == "only-in-redis" {
+		switch key.ID {
+		case "only-in-redis":
 			return temporalredis.Entry{}, temporalredis.ErrNotFound
+		case "broken":
+			return temporalredis.Entry{}, errBroken
 		}
 		return temporalredis.Entry{Value: "of " + key.ID}, nil
 	})
 
-	testinfra.Must(t, reloadConfigs(ctx, writer, source))
+	if err := reloadConfigs(ctx, writer, source); !errors.Is(err, errBroken) || errors.Is(err, temporalredis.ErrNotFound) {
+		t.Errorf("got %v; want only the error of the broken row", err)
+	}
 
 	reader, err := redisstate.NewStore(client, options) // it has nothing in memory, and no Source
 	testinfra.Must(t, err)
@@ -82,7 +93,7 @@ func TestRecipe_of_reloading_replaces_wrong_configs_and_loses_none(t *testing.T)
 			t.Errorf("got %s and %v; want %s", got.JSON(), err, want)
 		}
 	}
-	if n, err := reader.Count(ctx, redisstate.Scope{Workflow: "order"}); n != 1 {
-		t.Errorf("got %d configs of the workflow and %v; want the right config to stay in it", n, err)
+	if n, err := reader.Count(ctx, redisstate.Scope{Workflow: "order"}); n != 2 {
+		t.Errorf("got %d configs of the workflow and %v; want both to stay in it", n, err)
 	}
 }
