@@ -25,9 +25,9 @@ const (
 
 // notChecked returns the problem that subject could not be checked, because step has failed with err.
 func notChecked(subject, step string, err error) problem {
-	remedy := "check again when this machine and the server are less busy, or raise --timeout"
+	remedy := "check again when this machine and the server are less busy; if a deadline was exceeded, raise --timeout"
 	if code := codeOf(err); code == codes.PermissionDenied || code == codes.Unauthenticated {
-		remedy = "check again with a worker's credentials, which need UpdateActivityOptions, PauseActivity and UnpauseActivity"
+		remedy = "check again with a worker's credentials, which also need UpdateActivityOptions, PauseActivity and UnpauseActivity"
 	}
 	return problem{unchecked, fmt.Sprintf("not checked: %s; doctor could not %s (%v); %s", subject, step, err, remedy)}
 }

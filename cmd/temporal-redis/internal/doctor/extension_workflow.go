@@ -125,7 +125,7 @@ func newTestActivity(c client.Client, name string, timeout time.Duration) *testA
 }
 
 // errClosed means that the server has closed an activity instead of starting another attempt.
-var errClosed = errors.New("the activity has closed")
+var errClosed = errors.New("the activity has failed or timed out")
 
 // awaitAttempt waits until the next attempt has started, and returns the requests about that attempt. The error is
 // errClosed if there will be no such attempt, unless the reason is that the worker has not got the task in time.
