@@ -79,11 +79,16 @@ paragraph-6: CANCELED`
 	}
 }
 
-// During an outage of Redis, a status source reports the end of the workflow before the results of its tasks.
+// During an outage of Redis, a status source reports the end of the workflow before the results of its tasks. The worker's
+// own final event and the events of a new run can come in between.
 func TestService_shows_the_results_that_follow_the_end_from_a_status_source(t *testing.T) {
 	const events = `data: {"kind": "status", "task_id": "paragraph-1", "call": 1, "status": "RUNNING"}
 
 data: {"kind": "status", "status": "FAILED", "reason": "terminated", "final": true, "origin": "temporal"}
+
+data: {"kind": "status", "status": "FAILED", "reason": "terminated", "final": true}
+
+data: {"kind": "status", "run_id": "next", "task_id": "paragraph-2", "call": 1, "status": "RUNNING"}
 
 data: {"kind": "status", "task_id": "paragraph-1", "call": 1, "status": "SUCCESS", "final": true, "origin": "temporal"}
 
