@@ -67,6 +67,32 @@ func TestList_shows_the_figures_of_the_holder(t *testing.T) {
 	}
 }
 
+func TestList_counts_no_waiters_of_another_database(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	holding := func(database int) *Manager {
+		options := server.Options()
+		options.DB = database
+		client := redis.NewClient(options)
+		t.Cleanup(func() { _ = client.Close() })
+		m := openOn(t, longLeases, client)
+		acquire(t, m, "r")
+		return m
+	}
+	waitersOf := func(m *Manager) int {
+		held, err := m.List(t.Context())
+		must(t, err)
+		return held[0].Waiters
+	}
+	ours, theirs := holding(0), holding(1)
+	startWaiter(t, theirs, "r")
+
+	testinfra.Eventually(t, "the neighbor counts its waiter", func() bool { return waitersOf(theirs) == 1 })
+	if got := waitersOf(ours); got != 0 {
+		t.Errorf("got %d waiters; want none", got)
+	}
+}
+
 // addKeys stores n keys, whose names have their number between prefix and suffix.
 func addKeys(t *testing.T, server *redistest.Server, prefix, suffix string, n int) {
 	t.Helper()

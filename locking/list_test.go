@@ -89,3 +89,24 @@ func TestKeyScan_is_long_if_any_server_was_slow(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitersIn_counts_the_blocked_connections_of_our_database(t *testing.T) {
+	t.Parallel()
+	name := waiterName("queue")
+	for server, test := range map[string]struct {
+		fields, ours string
+		want         int
+	}{
+		"Redis":                      {fields: "flags=b db=1 sub=0", ours: "1", want: 3},
+		"Redis, another database":    {fields: "flags=b db=10 sub=0", ours: "1"},
+		"Valkey":                     {fields: "flags=b capa= db=1 sub=0", ours: "1", want: 3},
+		"Valkey, another database":   {fields: "flags=b capa= db=0 sub=0", ours: "1"},
+		"our database is unknown":    {fields: "flags=b db=1 sub=0", want: 3},
+		"the server has no database": {fields: "flags=b", ours: "1", want: 3},
+	} {
+		clients := "id=1 name=" + name + "*3 age=0 " + test.fields + "\nid=2 name=" + name + " age=0 flags=N db=7 sub=0\n"
+		if got := waitersIn(clients, test.ours)[name]; got != test.want {
+			t.Errorf("%s: got %d waiters; want %d", server, got, test.want)
+		}
+	}
+}
