@@ -93,15 +93,43 @@ data: {"kind": "status", "run_id": "next", "task_id": "paragraph-2", "call": 1, 
 data: {"kind": "status", "task_id": "paragraph-1", "call": 1, "status": "SUCCESS", "final": true, "origin": "temporal"}
 
 `
-	page := openServicePage(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/event-stream")
-		fmt.Fprint(w, events)
-	}), "report")
+	page := openServicePage(t, streamOf(events), "report")
 	page.click("button")
 	page.waitForText("#summary", "terminated")
 	const want = "paragraph-1: SUCCESS\nreport: FAILED"
 	if got := get[string](page, `document.querySelector('#progress').textContent`); got != want {
 		t.Errorf("the page shows\n%s\nwant\n%s", got, want)
+	}
+}
+
+// An outage of Redis can delay the results of a run until the workflow has continued as new, or even until it has ended.
+func TestService_shows_the_tasks_of_an_earlier_run_with_their_result_or_as_unknown(t *testing.T) {
+	const events = `data: {"kind": "status", "run_id": "1", "task_id": "paragraph-1", "call": 1, "status": "RUNNING"}
+
+data: {"kind": "status", "run_id": "1", "task_id": "paragraph-2", "call": 2, "status": "RUNNING"}
+
+data: {"kind": "status", "run_id": "2", "task_id": "paragraph-3", "call": 1, "status": "RUNNING"}
+
+data: {"kind": "status", "run_id": "1", "task_id": "paragraph-1", "call": 1, "status": "SUCCESS", "final": true, "earlier_run": true}
+
+data: {"kind": "status", "run_id": "2", "status": "FAILED", "reason": "terminated", "final": true}
+
+`
+	page := openServicePage(t, streamOf(events), "report")
+	page.click("button")
+	page.waitForText("#summary", "terminated")
+	const want = "paragraph-1: SUCCESS\nparagraph-2: UNKNOWN\nparagraph-3: CANCELED\nreport: FAILED"
+	if got := get[string](page, `document.querySelector('#progress').textContent`); got != want {
+		t.Errorf("the page shows\n%s\nwant\n%s", got, want)
+	}
+	page.checkLayouts("service-unknown")
+}
+
+// streamOf returns a handler that sends these server-sent events.
+func streamOf(events string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprint(w, events)
 	}
 }
 
