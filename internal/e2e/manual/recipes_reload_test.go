@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"log/slog"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -20,15 +21,23 @@ import (
 
 func reloadConfigs(ctx context.Context, store *redisstate.Store, source redisstate.Source) error {
 	var errs []error
+	checked := 0
 	for key, err := range store.Scan(ctx, redisstate.Scope{}) {
 		if err == nil {
 			err = reloadConfig(ctx, store, source, key)
 		}
-		if errors.Is(err, temporalredis.ErrNotFound) {
+		switch {
+		case err == nil:
+			checked++
+		case errors.Is(err, temporalredis.ErrNotFound):
 			log.Printf("kept %q, which the Source does not have", key.ID)
-		} else if err != nil {
+		default:
 			errs = append(errs, fmt.Errorf("reload %q: %w", key.ID, err))
 		}
+	}
+	log.Printf("checked %d configs", checked)
+	if checked == 0 && len(errs) == 0 {
+		return errors.New("no config was checked; use the workers' Redis options, TemporalNamespace and Source")
 	}
 	return errors.Join(errs...)
 }
@@ -49,6 +58,32 @@ func reloadConfig(ctx context.Context, store *redisstate.Store, source redisstat
 	log.Printf("replacing %s@%s", key.ID, stored.Ref.Digest)
 	_, err = store.Set(ctx, entry)
 	return err
+}
+
+func TestRecipe_of_reloading_fails_without_the_workers_namespace(t *testing.T) {
+	t.Parallel()
+	url := "redis://" + mini.Start(t).Addr()
+	storeOf := func(namespace string) *redisstate.Store {
+		plugin, err := temporalredis.NewPlugin(temporalredis.Options{
+			Redis: temporalredis.RedisOptions{URL: url}, TemporalNamespace: namespace, Logger: slog.New(slog.DiscardHandler),
+		})
+		testinfra.Must(t, err)
+		t.Cleanup(func() { _ = plugin.Close(context.Background()) })
+		store, err := plugin.Store(t.Context())
+		testinfra.Must(t, err)
+		return store
+	}
+	source := temporalredis.SourceFunc(func(context.Context, temporalredis.Key) (temporalredis.Entry, error) {
+		return temporalredis.Entry{Value: "right"}, nil
+	})
+	ofWorkers := storeOf("production")
+	_, err := ofWorkers.Set(t.Context(), temporalredis.Entry{ID: "wrong", Value: "of another tenant"})
+	testinfra.Must(t, err)
+
+	if err := reloadConfigs(t.Context(), storeOf(""), source); err == nil {
+		t.Error("got no error, although no config was checked")
+	}
+	testinfra.Must(t, reloadConfigs(t.Context(), ofWorkers, source))
 }
 
 func TestRecipe_of_reloading_replaces_wrong_configs_and_loses_none(t *testing.T) {
