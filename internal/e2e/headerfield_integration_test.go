@@ -203,12 +203,42 @@ func TestForwardedFieldsLeaveEachActivityItsOwnConfigAndLock(t *testing.T) {
 	}
 }
 
+// A standalone activity can have such a field, and can forward it to a workflow that it starts.
+func TestForwardedFieldOfInterceptorsHeaderLeavesEachActivityItsOwnConfigAndLock(t *testing.T) {
+	t.Parallel()
+	for relay, options := range relays() {
+		t.Run(relay, func(t *testing.T) {
+			t.Parallel()
+			ctx := withLabel(testContext(t), t)
+			s := newSetupOn(t, true, options, nil)
+			s.serveDescriptions(t, sdkworker.Options{})
+			refs := s.saveNamed(ctx, t, "dispatcher", "tenant", "child")
+			header, err := interceptors.Header(refs[0], "", interceptors.Policy{})
+			must(t, err)
+			maps.Copy(relayed(ctx), header.GetFields())
+			wantDescriptions(ctx, t, s.start(ctx, t, describeCalls, refs[1:]), ownCalls("tenant", "child"))
+		})
+	}
+}
+
 // fieldOfAnotherCall returns the field of an activity with a task name of its own.
 func fieldOfAnotherCall(t *testing.T) headerFields {
 	t.Helper()
 	value, err := callheader.Encode(callheader.Header{Call: 7, Task: "other"})
 	must(t, err)
 	return headerFields{callheader.Key: value}
+}
+
+// A signal or an update can bring the field too, so the workflow's own header need not have it.
+func TestForwardedFieldIsRecognizedWithoutTheWorkflowsHeader(t *testing.T) {
+	t.Parallel()
+	ctx, other, lock := testContext(t), fieldOfAnotherCall(t), newID()
+	own := &intercepting{execute: func(ctx workflow.Context, next passOn) workflow.Future {
+		return next(workflow.WithValue(interceptors.WithLock(ctx, lock), relayedKey{}, other))
+	}}
+	s := newSetupOn(t, true, relays()["a propagator"], nil)
+	s.serveHolds(t, own.onWorker(), failWithoutLock)
+	must(t, s.run(ctx, t, callActivities, calls{Options: attempts(withSpare)}))
 }
 
 // If only the worker has the plugin, the client's interceptors run after the plugin's last one.

@@ -34,14 +34,16 @@ func writeField(ctx workflow.Context, content *callheader.Header) field {
 	return field{header: header, value: value}
 }
 
-// restore puts the field back if the field of another call has replaced it. It leaves what the program has done on
-// purpose: a field that is removed or encrypted, or that comes from interceptors.Header.
-func (f field) restore() {
-	if bytes.Equal(f.header[callheader.Key].GetData(), f.value.GetData()) {
+// restore puts the field back if the field of another call has replaced it. forwarded is the data of the plugin's field in
+// the workflow's own header, or nil. restore leaves what the program has done on purpose: a field that is removed or
+// encrypted, or that the program has built for this activity with interceptors.Header.
+func (f field) restore(forwarded []byte) {
+	current := f.header[callheader.Key].GetData()
+	if bytes.Equal(current, f.value.GetData()) {
 		return
 	}
 	other, isReadable := callheader.Peek(&commonpb.Header{Fields: f.header})
-	if isReadable && other.IsFromWorkflow() {
+	if isReadable && (other.IsFromWorkflow() || bytes.Equal(current, forwarded)) {
 		f.header[callheader.Key] = f.value
 	}
 }
@@ -49,11 +51,11 @@ func (f field) restore() {
 // thenRestoring returns a scheduler that restores fields after next. The SDK calls the program's propagators after all
 // interceptors, so the plugin cannot write later than they do. But the SDK keeps the header's map, and does not read it
 // until the workflow's code blocks.
-func thenRestoring(fields *[]field, next scheduler) scheduler {
+func thenRestoring(fields *[]field, forwarded []byte, next scheduler) scheduler {
 	return func(ctx workflow.Context) workflow.Future {
 		future := next(ctx)
 		for _, f := range *fields {
-			f.restore()
+			f.restore(forwarded)
 		}
 		return future
 	}
