@@ -11,7 +11,8 @@ import (
 // These tests run the manual's function watch in an interpreter, so they need no browser.
 
 // play passes events to watch, and then fires its timers. It returns what watch has passed on, as "task STATUS". An
-// event is written as "run task STATUS flags", with the task "-" for the workflow.
+// event is written as "run task STATUS flags", with the task "-" for the workflow, and the run "-" for none.
+// A flag such as reason=lock has a value, and an event's reason follows its status in the result.
 const play = `
 let source;
 const timers = [];
@@ -22,12 +23,13 @@ class EventSource {
 }
 function play(lines) {
   const got = [];
-  watch("id", (event) => got.push((event.task_id ?? "-") + " " + (event.status ?? event.kind)));
+  watch("id", (event) => got.push([event.task_id ?? "-", event.status ?? event.kind, event.reason ?? ""].join(" ").trim()));
   for (const line of lines) {
-    const [run_id, task, status, ...flags] = line.split(" ");
-    const event = status === "progress" ? { kind: status, run_id } : { kind: "status", run_id, status };
+    const [run, task, status, ...flags] = line.split(" ");
+    const event = status === "progress" ? { kind: status } : { kind: "status", status };
+    if (run !== "-") event.run_id = run;
     if (task !== "-") Object.assign(event, { task_id: task, call: 1 });
-    for (const flag of flags) event[flag] = true;
+    for (const [name, value] of flags.map((flag) => flag.split("="))) event[name] = value ?? true;
     if (!source.isClosed) source.onmessage({ data: JSON.stringify(event) });
   }
   timers.forEach((f) => f());
@@ -53,6 +55,18 @@ func TestWatch_reports_the_outcome_of_each_task(t *testing.T) {
 		"an open task of the last run": {
 			events: "1 fetch RUNNING, 1 fetch progress, 1 - FAILED final",
 			want:   "fetch RUNNING, fetch progress, fetch CANCELED, - FAILED",
+		},
+		"a termination without a run id": {
+			events: "1 fetch WAITING reason=lock, - - FAILED final reason=terminated",
+			want:   "fetch WAITING lock, fetch CANCELED terminated, - FAILED terminated",
+		},
+		"the termination of an earlier run, without a run id": {
+			events: "2 - RUNNING, - - FAILED final earlier_run, 2 - SUCCESS final",
+			want:   "- RUNNING, - SUCCESS",
+		},
+		"a task without a run id": {
+			events: "- fetch RUNNING, 1 - FAILED final",
+			want:   "fetch RUNNING, fetch CANCELED, - FAILED",
 		},
 		"the new run has a task of the same name": {
 			events: "1 fetch RUNNING, 2 fetch RUNNING, 1 fetch FAILED final earlier_run, 2 fetch SUCCESS final, 2 - SUCCESS final",
