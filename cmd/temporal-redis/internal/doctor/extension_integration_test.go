@@ -105,7 +105,7 @@ type changedServer struct {
 
 func newChangedServer(t *testing.T, address, step string, change change) *changedServer {
 	t.Helper()
-	s := &changedServer{step: step, change: change}
+	s := &changedServer{step: step, change: endingWith(t, change)}
 	connection := devserver.Connection()
 	connection.DialOptions = []grpc.DialOption{grpc.WithChainUnaryInterceptor(s.intercept)}
 	var err error
@@ -115,6 +115,19 @@ func newChangedServer(t *testing.T, address, step string, change change) *change
 	testinfra.Must(t, err)
 	t.Cleanup(s.client.Close)
 	return s
+}
+
+// endingWith cancels the context of a change when the test ends. If the server ends the polls of a stopping worker itself,
+// the SDK does not cancel them. A poll that never reaches the server would then hang for over a minute.
+func endingWith(t *testing.T, change change) change {
+	t.Helper()
+	return func(ctx context.Context, c rpc) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		stop := context.AfterFunc(t.Context(), cancel)
+		defer stop()
+		return change(ctx, c)
+	}
 }
 
 // runCheck runs the check as the command does, and returns its finding.
