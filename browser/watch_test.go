@@ -23,7 +23,10 @@ class EventSource {
 }
 function play(lines) {
   const got = [];
-  watch("id", (event) => got.push([event.task_id ?? "-", event.status ?? event.kind, event.reason ?? ""].join(" ").trim()));
+  watch("id", (event) => {
+    got.push([event.task_id ?? "-", event.status ?? event.kind, event.reason ?? ""].join(" ").trim());
+    Object.assign(event, { status: "translated", final: false }); // the event belongs to the caller
+  });
   for (const line of lines) {
     const [run, task, status, ...flags] = line.split(" ");
     const event = status === "progress" ? { kind: status } : { kind: "status", status };
