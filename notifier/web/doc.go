@@ -36,5 +36,5 @@ package web
 
 // handler.go has the routes, and visitor.go the stream of one page. permissions.go decides when to call Options.Authorize.
 // stream.go writes Server-Sent Events, and holders.go hides the holders of locks that a client may not read.
-// stream_context.go lets a stream outlive the shutdown of fasthttp.
+// stream_context.go keeps a stream from panicking when fasthttp shuts down.
 // The folder page has what runs in the browser; start at page.js.
