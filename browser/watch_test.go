@@ -12,7 +12,7 @@ import (
 
 // play passes events to watch, and then fires its timers. It returns what watch has passed on, as "task STATUS". An
 // event is written as "run task STATUS flags", with the task "-" for the workflow, and the run "-" for none.
-// A flag such as reason=lock has a value, and an event's reason follows its status in the result.
+// A flag such as reason=lock has a value, and an event's reason and time follow its status in the result.
 const play = `
 let source;
 const timers = [];
@@ -24,7 +24,7 @@ class EventSource {
 function play(lines) {
   const got = [];
   watch("id", (event) => {
-    got.push([event.task_id ?? "-", event.status ?? event.kind, event.reason ?? ""].join(" ").trim());
+    got.push([event.task_id ?? "-", event.status ?? event.kind, event.reason, event.time].filter(Boolean).join(" "));
     Object.assign(event, { status: "translated", final: false }); // the event belongs to the caller
   });
   for (const line of lines) {
@@ -56,8 +56,8 @@ func TestWatch_reports_the_outcome_of_each_task(t *testing.T) {
 			want:   "fetch RUNNING, - RUNNING, fetch UNKNOWN, - SUCCESS",
 		},
 		"an open task of the last run": {
-			events: "1 fetch RUNNING, 1 fetch progress, 1 - FAILED final",
-			want:   "fetch RUNNING, fetch progress, fetch CANCELED, - FAILED",
+			events: "1 fetch RUNNING time=10:00, 1 fetch progress, 1 - FAILED final time=10:05",
+			want:   "fetch RUNNING 10:00, fetch progress, fetch CANCELED 10:05, - FAILED 10:05",
 		},
 		"a termination without a run id": {
 			events: "1 fetch WAITING reason=lock, - - FAILED final reason=terminated",
