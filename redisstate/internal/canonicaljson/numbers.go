@@ -23,19 +23,25 @@ func unmarshalLongNumbers(data []byte, v any) error {
 // exactDigits is the number of decimal digits that every float64 can hold.
 const exactDigits = 15
 
-// hasLongNumber reports whether data may contain a number with more than exactDigits digits. It does not
-// distinguish numbers from digits in strings.
+// hasLongNumber reports whether data may contain a number with more than exactDigits digits. It can mistake digits in a
+// string for one. Each read of a config calls it, so it examines only every 16th byte until it finds a digit: a longer
+// number includes one of those bytes.
 func hasLongNumber(data []byte) bool {
-	digits := 0
-	for _, c := range data {
-		switch {
-		case '0' <= c && c <= '9':
-			digits++
-			if digits > exactDigits {
-				return true
-			}
-		case c != '.':
-			digits = 0
+	isDigitOrPoint := func(i int) bool { return '0' <= data[i] && data[i] <= '9' || data[i] == '.' }
+	for i := exactDigits; i < len(data); i += exactDigits + 1 {
+		if !isDigitOrPoint(i) {
+			continue
+		}
+		start := i
+		for start > 0 && isDigitOrPoint(start-1) {
+			start--
+		}
+		for i < len(data) && isDigitOrPoint(i) {
+			i++
+		}
+		mayBeNumber := start == 0 || strings.IndexByte(":,[- \t\r\n", data[start-1]) >= 0
+		if mayBeNumber && i-start-bytes.Count(data[start:i], []byte(".")) > exactDigits {
+			return true
 		}
 	}
 	return false
@@ -90,6 +96,8 @@ func restoreFloats(v reflect.Value, visited map[uintptr]bool) {
 
 // exactFloat converts a number to a float64, and reports whether no digits were lost. That is the case if formatting
 // the float64 reproduces the digits, either at the number's own precision or in the shortest form.
+//
+// An integer may be an id, so it needs both. 1541815603606036480 is a float64, but is encoded as 1541815603606036500.
 func exactFloat(number json.Number) (f float64, exact bool) {
 	f, err := number.Float64()
 	if err != nil {
@@ -98,6 +106,10 @@ func exactFloat(number json.Number) (f float64, exact bool) {
 	digits := digitsOf(number.String())
 	if len(digits) <= exactDigits {
 		return f, true
+	}
+	if !strings.ContainsAny(number.String(), ".eE") {
+		encoded, _ := json.Marshal(f) // it cannot fail for a finite number
+		return f, string(encoded) == number.String() && strconv.FormatFloat(f, 'f', 0, 64) == number.String()
 	}
 	asMany := digitsOf(strconv.FormatFloat(f, 'e', len(digits)-1, 64))
 	fewest := digitsOf(strconv.FormatFloat(f, 'e', -1, 64))

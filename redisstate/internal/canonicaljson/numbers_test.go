@@ -2,7 +2,9 @@ package canonicaljson
 
 import (
 	"encoding/json"
+	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 )
 
@@ -14,7 +16,7 @@ func TestUnmarshal_keeps_every_digit(t *testing.T) {
 		"1": 1.0, "-0": 0.0, "0.00": 0.0, "1.10": 1.1, "0.1": 0.1, "1e21": 1e21, "-2.5E-3": -2.5e-3,
 		"9007199254740992":    9007199254740992.0,
 		"9007199254740994":    9007199254740994.0,
-		"9223372036854775808": 9223372036854775808.0,
+		"1000000000000000000": 1e18,
 		"0.10000000000000001": 0.1, // how %.17g prints 0.1
 		"123456789012345":     123456789012345.0,
 
@@ -22,7 +24,10 @@ func TestUnmarshal_keeps_every_digit(t *testing.T) {
 		"-9007199254740993":          json.Number("-9007199254740993"),
 		"12345678901234567890":       json.Number("12345678901234567890"),
 		"9223372036854775807":        json.Number("9223372036854775807"),
-		"9223372036854775000":        9223372036854775000.0, // how JSON prints that float64
+		"9223372036854775808":        json.Number("9223372036854775808"), // a float64, which JSON prints with other digits
+		"9223372036854775000":        json.Number("9223372036854775000"), // how JSON prints a float64 with other digits
+		"-1541815603606036480":       json.Number("-1541815603606036480"),
+		"1000000000000000000000":     json.Number("1000000000000000000000"), // JSON prints the float64 with an exponent
 		"3.14159265358979323846":     json.Number("3.14159265358979323846"),
 		"12345678901234567.25":       json.Number("12345678901234567.25"),
 		"1.2345678901234567890e3":    json.Number("1.2345678901234567890e3"),
@@ -112,5 +117,22 @@ func TestUnmarshal_of_a_long_number_skips_an_embedded_map_that_is_not_exported(t
 	}{labels: labels{"team": "search"}}
 	if err := Unmarshal([]byte(`{"ID":9007199254740993}`), &got); err != nil || got.ID != 9007199254740993 || got.labels["team"] != "search" {
 		t.Errorf("got %#v, %v; want the long number and the default", got, err)
+	}
+}
+
+func TestUnmarshal_finds_a_long_number_at_every_position(t *testing.T) {
+	t.Parallel()
+	const id = "9007199254740993"
+	for padding := range 40 {
+		for _, text := range []string{
+			strings.Repeat(" ", padding) + id,
+			"[" + strings.Repeat("1,", padding) + id + "]",
+			`["` + strings.Repeat("1", padding) + `",` + "\n" + id + "]",
+		} {
+			var got any
+			if err := Unmarshal([]byte(text), &got); err != nil || !strings.Contains(fmt.Sprint(got), id) {
+				t.Errorf("%s: got %v, %v; want every digit", text, got, err)
+			}
+		}
 	}
 }
