@@ -2,7 +2,9 @@ package activities
 
 import (
 	"context"
+	"reflect"
 	"slices"
+	"sync"
 
 	"go.temporal.io/sdk/activity"
 
@@ -18,11 +20,20 @@ func Config[T any](ctx context.Context) (*T, error) {
 	if err != nil {
 		return nil, err
 	}
-	return redisstate.Decode[T](config)
+	decoded := ctx.Value(configctx.Decoded{}).(*sync.Map) //nolint:errcheck // a context with a config has it
+	v, ok := decoded.Load(reflect.TypeFor[T]())
+	if !ok {
+		own, err := redisstate.Decode[T](config)
+		if err != nil {
+			return nil, err
+		}
+		v, _ = decoded.LoadOrStore(reflect.TypeFor[T](), own) // another goroutine of the attempt may have been faster
+	}
+	return v.(*T), nil //nolint:errcheck // the key is the type
 }
 
 func configOf(ctx context.Context, op string) (redisstate.Config, error) {
-	if config, ok := ctx.Value(configctx.Own{}).(redisstate.Config); ok {
+	if config, ok := redisstate.FromContext(ctx); ok {
 		return config, nil
 	}
 	return redisstate.Config{}, missingFromCall(ctx, op, ErrNoConfig,

@@ -79,12 +79,8 @@ func (s *ConfigStore[T]) Get(ctx context.Context, taskExecID string) (*T, error)
 		return nil, failed("get config for taskExecID", taskExecID, err)
 	}
 
-	// Compozy modifies the config, so it cannot be given the shared result of redisstate.Decode.
-	config := new(T)
-	if err := stored.Unmarshal(config); err != nil {
-		return nil, failed("get config for taskExecID", taskExecID, err)
-	}
-	return config, nil
+	config, err := redisstate.Decode[T](stored)
+	return config, failed("get config for taskExecID", taskExecID, err)
 }
 
 // Delete removes the config of a task execution id. It is not an error if there is none.

@@ -18,7 +18,7 @@ type Codec interface {
 	// Marshal returns the JSON of a value.
 	Marshal(v any) ([]byte, error)
 	// Unmarshal decodes JSON into v. It must neither modify nor retain data, which all readers of
-	// the content share. It must allocate the maps and pointers that it puts into v, because [Decode] writes to them.
+	// the content share.
 	Unmarshal(data []byte, v any) error
 }
 

@@ -298,8 +298,12 @@ func TestBytes_are_read_with_a_codec_that_returns_them_unchanged(t *testing.T) {
 	}
 }
 
+// skippingCodec decodes nothing.
+type skippingCodec struct{ stdCodec }
+
+func (skippingCodec) Unmarshal([]byte, any) error { return nil }
+
 func TestBytes_are_not_read_with_a_codec_that_skips_an_array(t *testing.T) {
 	t.Parallel()
-	skips := decodingCodec{after: func(v any) { *v.(**[]byte) = nil }}
-	wantError(t, "a nil pointer", decode(opGet, skips, []byte(`[1,2]`), new(*[]byte)), ErrCorrupt, "json.RawMessage")
+	wantError(t, "a nil pointer", decode(opGet, skippingCodec{}, []byte(`[1,2]`), new(*[]byte)), ErrCorrupt, "json.RawMessage")
 }

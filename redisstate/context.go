@@ -2,6 +2,7 @@ package redisstate
 
 import (
 	"context"
+	"sync"
 
 	"github.com/compozy/temporal-redis/internal/bridge/configctx"
 )
@@ -31,7 +32,7 @@ func StoreFromContext(ctx context.Context) (ConfigStore, bool) {
 //
 // Programs do not need it: the plugin prepares the context of each activity.
 func WithConfig(ctx context.Context, config Config) context.Context {
-	ctx = context.WithValue(ctx, configctx.Own{}, config.unshared())
+	ctx = context.WithValue(ctx, configctx.Decoded{}, new(sync.Map))
 	return context.WithValue(ctx, configKey{}, config)
 }
 

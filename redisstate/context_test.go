@@ -13,7 +13,6 @@ func TestFromContext_returns_the_config_that_was_added_last(t *testing.T) {
 	must(t, err)
 
 	ctx := WithConfig(WithConfig(t.Context(), first), last)
-	// Equal configs also share their content, and so the values that were decoded from it.
 	if got, ok := FromContext(ctx); !ok || got != last {
 		t.Errorf("got %v, %t; want %v, and not a copy of its content", got.Ref, ok, last.Ref)
 	}

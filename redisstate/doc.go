@@ -15,8 +15,8 @@
 //	refs, err := store.Set(ctx, redisstate.Entry{ID: "order-17/charge", Workflow: "order-17", Value: charge})
 //	charge, ref, err := redisstate.For[Charge](store).Get(ctx, refs[0].Key())
 //
-// Each process keeps one decoded value per Ref and type in its near cache, and all readers share that value. So treat
-// what [Typed.Get] and [Decode] return as read-only. With the plugin, get the store from Plugin.Store.
+// Each process keeps the JSON of the configs that it reads by Ref in its near cache. A decoded value belongs to its
+// caller. With the plugin, get the store from Plugin.Store.
 //
 // # Promises
 //

@@ -38,16 +38,11 @@ func (n *nearConfigs) has(key Key) bool {
 	return found
 }
 
-// add caches a config. left is its remaining TTL in Redis. If the content is already cached, its
-// decoded values are kept.
+// add caches a config. left is its remaining TTL in Redis.
 func (n *nearConfigs) add(config Config, ttl, left time.Duration) *cachedConfig {
-	key := nearKey(config.Ref.Key())
 	c := &cachedConfig{Config: config, ttl: ttl}
-	if known, ok := n.cache.Find(key); ok {
-		c.content = known.content
-	}
 	n.extender.scheduleExtension(c, left)
-	n.cache.Add(key, c)
+	n.cache.Add(nearKey(config.Ref.Key()), c)
 	return c
 }
 

@@ -2,7 +2,6 @@ package redisstate
 
 import (
 	"errors"
-	"sync"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -89,32 +88,36 @@ func TestNearCache_reports_cached_configs_without_a_read(t *testing.T) {
 	}
 }
 
-func TestNearCache_decodes_a_config_once_per_type(t *testing.T) {
+func TestTyped_gives_each_caller_its_own_value(t *testing.T) {
 	t.Parallel()
-	server := newServer(t)
-	store := newStore(t, newClient(t, server), quiet())
-	ref := save(t, store, Entry{ID: "a", Value: doc{"a", 1}})[0]
-	var all sync.WaitGroup
-	got := make([]*doc, 32)
-	for i := range got {
-		key := []Key{ref.Key(), ID("a")}[i%2]
-		all.Go(func() { got[i], _, _ = For[doc](store).Get(t.Context(), key) })
+	store := newStore(t, newClient(t, newServer(t)), quiet())
+	key := save(t, store, Entry{ID: "a", Value: map[string]int{"n": 1}})[0].Key()
+	typed := For[map[string]int](store)
+	config, err := store.Get(t.Context(), key)
+	must(t, err)
+	ofAttempt, _ := FromContext(WithConfig(t.Context(), config))
+	get := func(key Key) (*map[string]int, error) {
+		v, _, err := typed.Get(t.Context(), key)
+		return v, err
 	}
-	all.Wait()
-	for i, v := range got {
-		if v == nil || v != got[0] {
-			t.Fatalf("reader %d: got %v; want the value of the first reader", i, v)
+	for name, read := range map[string]func() (*map[string]int, error){
+		"Get by ref":            func() (*map[string]int, error) { return get(key) },
+		"Get by id":             func() (*map[string]int, error) { return get(ID("a")) },
+		"Decode":                func() (*map[string]int, error) { return Decode[map[string]int](config) },
+		"Decode in an activity": func() (*map[string]int, error) { return Decode[map[string]int](ofAttempt) },
+		"GetMany": func() (*map[string]int, error) {
+			found, err := typed.GetMany(t.Context(), key)
+			return found[key], err
+		},
+	} {
+		for range 2 {
+			v, err := read()
+			must(t, err)
+			if (*v)["n"] != 1 {
+				t.Errorf("%s: got %v; want what was saved", name, *v)
+			}
+			(*v)["n"]++
 		}
-	}
-	generic, _, err := For[map[string]any](store).Get(t.Context(), ref.Key())
-	if err != nil || (*generic)["name"] != "a" {
-		t.Fatalf("got %v, %v; want the config", generic, err)
-	}
-	if again, _, _ := For[map[string]any](store).Get(t.Context(), ID("a")); again != generic {
-		t.Fatal("decoded the second type twice")
-	}
-	if again, _, _ := For[doc](store).Get(t.Context(), ref.Key()); again != got[0] {
-		t.Fatal("decoded the first type again")
 	}
 }
 
@@ -125,7 +128,7 @@ func TestNearCache_hit_allocates_nothing(t *testing.T) {
 	ref, err := typed.Set(t.Context(), "", "a", &doc{"a", 1})
 	must(t, err)
 	key, ctx := ref.Key(), t.Context()
-	if n := testing.AllocsPerRun(1000, func() { _, _, _ = typed.Get(ctx, key) }); n > 0.01 {
+	if n := testing.AllocsPerRun(1000, func() { _, _ = store.Get(ctx, key) }); n > 0.01 {
 		t.Fatalf("got %v allocations per hit; want 0", n)
 	}
 }

@@ -9,8 +9,7 @@ import (
 	"slices"
 )
 
-// SessionValue is a value that was read from a session. Unlike a [Config] it shares nothing
-// with other readers. The zero value holds nothing.
+// SessionValue is a value that was read from a session. The zero value holds nothing.
 type SessionValue struct {
 	json  []byte
 	codec Codec

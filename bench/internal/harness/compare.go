@@ -17,11 +17,8 @@ type Plan struct {
 	Slices int
 	// Samples is the number of samples in a slice: one side takes them before the other runs.
 	Samples int
-	// Batch is the number of operations that one sample of our side times together, for operations
-	// that take less time than reading the clock. Defaults to 1.
+	// Batch is the number of operations that one sample times together, for very short operations. Defaults to 1.
 	Batch int
-	// TheirBatch is Batch for the other side. Defaults to 1.
-	TheirBatch int
 }
 
 // Operations returns how many operations a side runs in the warm-up and all rounds together, if its batch size is 1.
@@ -48,7 +45,7 @@ func (p Plan) Compare(ctx context.Context, env *Env, ours, theirs Op) ([]Round, 
 func (p Plan) CompareAll(ctx context.Context, env *Env, ours Op, baselines ...Op) ([][]Round, error) {
 	sides := []*side{{op: ours, batch: env.Size(max(p.Batch, 1), 2)}}
 	for _, op := range baselines {
-		sides = append(sides, &side{op: op, batch: env.Size(max(p.TheirBatch, 1), 2)})
+		sides = append(sides, &side{op: op, batch: env.Size(max(p.Batch, 1), 2)})
 	}
 	rounds := make([][]Round, len(baselines))
 	for i := range env.Rounds() + 1 {

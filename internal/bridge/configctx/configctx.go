@@ -2,9 +2,9 @@
 // timeout for loading it.
 package configctx
 
-// Own is the context key of the attempt's private copy of its redisstate.Config, whose decoded values no other
-// attempt shares.
-type Own struct{}
+// Decoded is the context key of a *sync.Map with the values that an attempt has decoded from its config. The map's key
+// for a *T is the reflect.Type of T.
+type Decoded struct{}
 
 // SourceTimeout is the key of the time.Duration for which a read waits for Options.Source. A context deadline would
 // not do, because it would also expire while Redis hangs, and an outage of Redis must not cost the activity an

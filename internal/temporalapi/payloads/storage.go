@@ -90,7 +90,7 @@ func (s *storage) write(ctx context.Context, namespace string, raw []byte) (clai
 	return claimOf(namespace, key), nil
 }
 
-// read returns the bytes of a payload in Redis. Other readers share the slice, so the caller must not change it.
+// read returns the bytes of a payload in Redis.
 func (s *storage) read(ctx context.Context, claim map[string]string) ([]byte, error) {
 	store, err := s.storeOf(ctx, claim[claimNamespace])
 	if err != nil {

@@ -1,4 +1,4 @@
 // Package canonicaljson converts JSON documents to a canonical form, so that equal documents have
-// equal digests. It also decodes JSON without losing numeric precision, detects strings that
-// encoding/json would change and fields that it omits, and makes decoded values safe for append.
+// equal digests. It also decodes JSON without losing numeric precision, and detects strings that
+// encoding/json would change.
 package canonicaljson

@@ -24,25 +24,3 @@ func TestReadsBack_knows_the_methods_of_json_v2(t *testing.T) {
 		}
 	}
 }
-
-var globalLists = map[string][]int{"a": make([]int, 1, 8)}
-
-type withGlobalLists struct{ Lists map[string][]int }
-
-func (w *withGlobalLists) UnmarshalJSONFrom(d *jsontext.Decoder) error {
-	w.Lists = globalLists
-	return d.SkipValue()
-}
-
-func TestClip_leaves_a_global_of_UnmarshalJSONFrom_alone(t *testing.T) {
-	t.Parallel()
-	decode := func(v any) error { return Unmarshal([]byte("{}"), v) }
-	var v withGlobalLists
-	if err := decode(&v); err != nil {
-		t.Fatal(err)
-	}
-	Clip(&v, true, decode)
-	if cap(globalLists["a"]) != 8 {
-		t.Error("it has written to the global map")
-	}
-}

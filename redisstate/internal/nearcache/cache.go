@@ -86,7 +86,7 @@ func (c *Cache[V]) Close() {
 func weigh[V Sized](_ Key, v V) uint32 {
 	const (
 		overhead   = 512
-		sizeFactor = 3 // the JSON, and the decoded value, which is twice as large
+		sizeFactor = 3 // a buffer can be larger than its JSON, and the heap grows to twice the live data
 	)
 	return uint32(min(overhead+sizeFactor*v.Size(), math.MaxUint32))
 }
