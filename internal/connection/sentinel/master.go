@@ -2,6 +2,7 @@ package sentinel
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -31,6 +32,9 @@ const (
 // errReplaced looks like the end of a connection, so that go-redis retries the command on a new one.
 var errReplaced = fmt.Errorf("redis: the sentinels have replaced this master: %w", io.ErrUnexpectedEOF)
 
+var errUnconfirmed = errors.New("the master was unreachable, and no sentinel confirms that the server at its address is still the master; " +
+	"start a sentinel")
+
 // Options are the settings of a Master.
 type Options struct {
 	Name               string   // the name under which the sentinels know the master
@@ -57,6 +61,7 @@ type Master struct {
 	reportedAt      time.Time     // a majority reported addr at this time or later
 	usableFrom      time.Time     // when other clients no longer trust the previous master
 	failoverWaitEnd time.Time     // replies are held back until this time; zero unless a failover is in progress
+	dialFailedAt    time.Time     // when a dial to the master last failed
 	conns           map[*conn]bool
 }
 
@@ -84,6 +89,11 @@ func (m *Master) Dial(ctx context.Context, network, _ string) (net.Conn, error) 
 	}
 	opened, err := m.options.Dial(ctx, network, addr)
 	if err != nil {
+		m.noteFailedDial(ctx)
+		return nil, err
+	}
+	if err := m.awaitConfirmation(ctx); err != nil {
+		_ = opened.Close()
 		return nil, err
 	}
 	c := &conn{Conn: opened, master: m, addr: addr}
@@ -93,6 +103,40 @@ func (m *Master) Dial(ctx context.Context, network, _ string) (net.Conn, error) 
 	defer m.mu.Unlock()
 	m.conns[c] = true
 	return c, nil
+}
+
+// noteFailedDial records that the master may be gone, so that another server could get its address.
+func (m *Master) noteFailedDial(ctx context.Context) {
+	if errors.Is(ctx.Err(), context.Canceled) { // the caller gave up, which says nothing about the master
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.dialFailedAt = time.Now()
+}
+
+// awaitConfirmation returns nil once the sentinels have reported the master since the last failed dial. Dial calls it after
+// it has connected, so that a master that stays down fails each dial immediately, and with the real cause.
+func (m *Master) awaitConfirmation(ctx context.Context) error {
+	for {
+		m.mu.Lock()
+		isConfirmed, noneResponds, answered := m.reportedAt.After(m.dialFailedAt), m.noneResponds, m.answered
+		m.mu.Unlock()
+
+		switch {
+		case isConfirmed:
+			return nil
+		case noneResponds:
+			return &net.OpError{Op: "dial", Net: "tcp", Err: errUnconfirmed}
+		}
+		select {
+		case <-answered:
+		case <-m.ctx.Done():
+			return redis.ErrClosed
+		case <-ctx.Done():
+			return &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("waiting for the sentinels to confirm the master: %w", ctx.Err())}
+		}
+	}
 }
 
 // forget removes a closed connection.

@@ -263,3 +263,44 @@ func TestClient_follows_the_last_sentinel_and_then_stays_with_its_master(t *test
 		return answering == "new" && time.Since(closed) > 2*trustFor
 	})
 }
+
+func TestDial_without_sentinels_needs_their_confirmation_only_after_a_failure(t *testing.T) {
+	t.Parallel()
+	d := newDeployment(t)
+	s := d.sentinels[0]
+	s.known = nil
+	master := New(Options{Name: "main", Addrs: []string{s.Addr()}, Dial: new(net.Dialer).DialContext, Log: slog.New(slog.DiscardHandler)})
+	t.Cleanup(master.Close)
+	dial := func(ctx context.Context) error {
+		opened, err := master.Dial(ctx, "tcp", "")
+		if err != nil {
+			return err
+		}
+		return opened.Close()
+	}
+	if err := dial(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s.Close()
+	d.await("the loss of the sentinel", func() bool { opinion, _ := master.Opinion(); return opinion == NoSentinel })
+
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if ofCanceled, next := dial(canceled), dial(t.Context()); ofCanceled == nil || next != nil {
+		t.Fatalf("got %v from a canceled dial, and %v from the next one; want only the first to fail", ofCanceled, next)
+	}
+
+	d.old.Close()
+	ofGone := dial(t.Context())
+	if err := d.old.Restart(); err != nil {
+		t.Fatal(err)
+	}
+	if next := dial(t.Context()); ofGone == nil || !errors.Is(next, errUnconfirmed) {
+		t.Fatalf("got %v without a server, and %v with a new one; want both to fail", ofGone, next)
+	}
+
+	if err := errors.Join(s.Restart(), s.Server().Register("SENTINEL", s.answer)); err != nil {
+		t.Fatal(err)
+	}
+	d.await("a connection to the confirmed master", func() bool { return dial(t.Context()) == nil })
+}
