@@ -129,8 +129,8 @@ func TestDocumentedUserHasTheRightsOfAWorker(t *testing.T) {
 	t.Cleanup(temporal.Stop)
 
 	plugin, err := worker.NewPlugin(worker.Options{
-		Environment: clitest.LookupIn(env),
-		Registerer:  prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
+		Environment: clitest.LookupIn(env), TemporalNamespace: "default",
+		Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -201,7 +201,7 @@ func TestFlags_change_the_output(t *testing.T) {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
 			env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
-			plugin, err := new(cli.Connection).NewPlugin(clitest.LookupIn(env), slog.New(slog.DiscardHandler))
+			plugin, err := (&cli.Connection{TemporalNamespace: "default"}).NewPlugin(clitest.LookupIn(env), slog.New(slog.DiscardHandler))
 			testinfra.Must(t, err)
 			defer plugin.Close(t.Context())
 			manager, err := plugin.Locks(t.Context())

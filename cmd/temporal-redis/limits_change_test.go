@@ -97,13 +97,15 @@ func TestLimits_leads_with_the_warning_of_a_likely_mistake(t *testing.T) {
 	}
 }
 
-func TestLimits_warns_of_a_TEMPORAL_NAMESPACE_that_it_does_not_use(t *testing.T) {
+func TestLimits_takes_TEMPORAL_NAMESPACE_as_the_default_of_the_flag(t *testing.T) {
 	t.Parallel()
 	o := newOnCall(t)
 	o.env["TEMPORAL_NAMESPACE"] = "production"
-	o.want("limits pause anthropic", "warning: TEMPORAL_NAMESPACE is production, but this command uses default.")
-	if out := o.run("limits pause anthropic --temporal-namespace default"); strings.Contains(out, "warning") {
-		t.Errorf("got %q; want no warning with the flag", out)
+	o.run("limits pause mail --kind limit")
+	for args, want := range map[string]bool{"": true, "--temporal-namespace production": true, "--temporal-namespace default": false} {
+		if out := o.run("limits --json " + args); strings.Contains(out, `"mail"`) != want {
+			t.Errorf("limits %s: got %q; want the paused limit: %t", args, out, want)
+		}
 	}
 }
 

@@ -182,7 +182,9 @@ func (f *fleet) until(what string, holds func() bool) {
 // untilWorkersUse waits until this many workers report the concurrency.
 func (f *fleet) untilWorkersUse(workers, concurrency int) {
 	f.t.Helper()
-	viewer, err := worker.NewPlugin(worker.Options{Environment: clitest.LookupIn(f.env("viewer")), Registerer: prometheus.NewRegistry()})
+	viewer, err := worker.NewPlugin(worker.Options{
+		TemporalNamespace: "default", Environment: clitest.LookupIn(f.env("viewer")), Registerer: prometheus.NewRegistry(),
+	})
 	must(f.t, err)
 	defer func() { _ = viewer.Close(context.Background()) }()
 	f.until("the workers know the limit", func() bool {

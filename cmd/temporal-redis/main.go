@@ -104,6 +104,7 @@ func rootCommand(s cli.Streams, env cli.Lookup) *cobra.Command {
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	root.AddCommand(watch(s, env), serve(s, env), config(s, env),
 		locks.Command(s, env), limits.Command(s, env), doctor.Command(s, env), migrate(s), version(s))
+	cli.SetDefaultNamespace(root, env)
 	completeHelp(root)
 	root.SetOut(s.Out)
 	root.SetErr(s.Err)

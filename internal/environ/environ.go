@@ -12,6 +12,9 @@ import (
 	"unicode"
 )
 
+// TemporalNamespace is the variable in which Temporal's own tools look for the namespace.
+const TemporalNamespace = "TEMPORAL_NAMESPACE"
+
 // Lookup finds a variable, as os.LookupEnv does.
 type Lookup = func(name string) (value string, found bool)
 

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
 	"strings"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/environ"
 )
 
 // settings are the arguments of the command.
@@ -32,15 +35,17 @@ const usage = "usage: badger2redis [flags] SOURCE\n\n" +
 	"SOURCE is the directory of a Badger store, a file from `badger backup`, or - for standard input.\n\n"
 
 // parseFlags returns the settings. It also writes its error to stderr.
-func parseFlags(args []string, stderr io.Writer) (settings, error) {
+func parseFlags(args []string, env environ.Lookup, stderr io.Writer) (settings, error) {
 	var s settings
+	variable, _ := environ.Clean(env)(environ.TemporalNamespace)
 	f := flag.NewFlagSet("badger2redis", flag.ContinueOnError)
 	f.SetOutput(stderr)
 	f.Usage = func() {
 		_, _ = fmt.Fprint(stderr, usage)
 		f.PrintDefaults()
 	}
-	f.StringVar(&s.temporalNamespace, "temporal-namespace", "default", "the Temporal `namespace` of the workers that will read the configs")
+	f.StringVar(&s.temporalNamespace, "temporal-namespace", cmp.Or(variable, "default"),
+		"the Temporal `namespace` of the workers that will read the configs; TEMPORAL_NAMESPACE sets the default")
 	f.StringVar(&s.namespace, "namespace", "", "key `prefix`, if the workers set one (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
 	f.DurationVar(&s.ttl, "ttl", 0, "TTL for entries that have none in Badger (default REDIS_TTL, else 24h)")
 	f.StringVar(&s.onConflict, "on-conflict", onConflictSkip, "what to do with entries that already exist in Redis: skip, overwrite or fail")

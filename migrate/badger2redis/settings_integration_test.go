@@ -46,6 +46,8 @@ func TestSettings_decide_how_configs_and_metadata_are_stored(t *testing.T) {
 		{want: stored{usual, day, "plain"}},
 		{flags: "--temporal-namespace shop", want: stored{"temporal-redis:shop", day, "plain"}},
 		{flags: "--temporal-namespace shop", env: variables{"REDIS_NAMESPACE": "env"}, want: stored{"env", day, "plain"}},
+		{env: variables{"TEMPORAL_NAMESPACE": "shop"}, want: stored{"temporal-redis:shop", day, "plain"}},
+		{flags: "--temporal-namespace default", env: variables{"TEMPORAL_NAMESPACE": "shop"}, want: stored{usual, day, "plain"}},
 		{flags: "--namespace flag", env: variables{"REDIS_NAMESPACE": "env"}, want: stored{"flag", day, "plain"}},
 		{env: variables{"REDIS_TTL": "2h"}, want: stored{usual, 2 * time.Hour, "plain"}},
 		{flags: "--ttl 3h", env: variables{"REDIS_TTL": "2h"}, want: stored{usual, 3 * time.Hour, "plain"}},

@@ -59,7 +59,7 @@ func namesInSource(t *testing.T) []string {
 	const exitCode, route = `\bexit(\w+ += \d+)`, `mux\.Handle\w*\("([^"]+)"`
 	cli, migration := sourceOf(t, "cmd/temporal-redis/*", "cmd/temporal-redis/internal/*/*"), sourceOf(t, "migrate/badger2redis/*")
 	return slices.Concat(
-		matches("variable", `"((?:REDIS|TEMPORAL)_\w+)"`, cli+sourceOf(t, "worker/*", "redisstate/*", "notifier/*")),
+		matches("variable", `"((?:REDIS|TEMPORAL)_\w+)"`, cli+sourceOf(t, "worker/*", "redisstate/*", "notifier/*", "internal/environ/*")),
 		matches("exit temporal-redis", exitCode, cli),
 		matches("exit badger2redis", exitCode, migration),
 		matches("flag badger2redis", `Var\(&[\w.]+, "([\w-]+)"`, migration),

@@ -41,7 +41,7 @@ func (c *Connection) AddFlags(f *pflag.FlagSet) {
 	c.flagSet = f
 	f.StringVar(&c.URL, "redis", "",
 		"URL of Redis; prefer REDIS_URL, since other users can see passwords on the command line (default REDIS_URL; for locks REDIS_LOCK_URLS)")
-	f.StringVar(&c.TemporalNamespace, "temporal-namespace", "default", "the workers' Temporal namespace")
+	f.StringVar(&c.TemporalNamespace, temporalNamespaceFlag, "default", "the workers' Temporal namespace; TEMPORAL_NAMESPACE sets the default")
 	f.StringVar(&c.Namespace, "namespace", "",
 		"prefix of the Redis keys, if the workers set one; not Temporal's namespace (default REDIS_NAMESPACE, else derived from the Temporal namespace)")
 	timeoutUsage := "how long to wait for Redis"

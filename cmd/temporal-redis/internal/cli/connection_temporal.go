@@ -71,7 +71,7 @@ func (c *Connection) TemporalOptions(env Lookup) (client.Options, error) {
 	if c.TemporalAddress != fromEnvironment {
 		options.HostPort = cmp.Or(c.TemporalAddress, options.HostPort)
 	}
-	if !c.flagSet.Changed("temporal-namespace") {
+	if !c.flagSet.Changed(temporalNamespaceFlag) {
 		c.TemporalNamespace = cmp.Or(options.Namespace, c.TemporalNamespace)
 	}
 	options.Namespace = c.TemporalNamespace

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/spf13/cobra"
 	"go.temporal.io/sdk/client"
 
+	"github.com/compozy/temporal-redis/internal/environ"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -53,14 +55,28 @@ func hasWorkers(ctx context.Context, server redis.UniversalClient, prefix string
 	return false
 }
 
-// WarnOfUnusedNamespace warns if the command ignores TEMPORAL_NAMESPACE and uses a different namespace. It does not
-// warn if the user has chosen the namespace explicitly, with a flag or with REDIS_NAMESPACE.
-func (c *Connection) WarnOfUnusedNamespace(s Streams, env Lookup) {
-	named, _ := env("TEMPORAL_NAMESPACE")
-	ofKeys, _ := env("REDIS_NAMESPACE")
-	isChosen := c.flagSet.Changed("temporal-namespace") || c.Namespace != "" || ofKeys != ""
-	if named != "" && named != c.TemporalNamespace && !isChosen {
-		Warn(s, "TEMPORAL_NAMESPACE is %s, but this command uses %s. Add --temporal-namespace or --temporal env.",
-			Quoted(named), Quoted(c.TemporalNamespace))
+// temporalNamespaceFlag is the name of the flag of Connection.TemporalNamespace.
+const temporalNamespaceFlag = "temporal-namespace"
+
+// SetDefaultNamespace makes TEMPORAL_NAMESPACE the default of --temporal-namespace, in a command and all its subcommands.
+func SetDefaultNamespace(command *cobra.Command, env Lookup) {
+	variable, _ := env(environ.TemporalNamespace)
+	if flag := command.Flags().Lookup(temporalNamespaceFlag); flag != nil && variable != "" {
+		flag.DefValue = variable
+		_ = flag.Value.Set(variable) // a string flag accepts any value
 	}
+	for _, subcommand := range command.Commands() {
+		SetDefaultNamespace(subcommand, env)
+	}
+}
+
+// NamespaceFlags returns the flags with which a printed command selects the same keys as this one, in the same environment.
+func (c *Connection) NamespaceFlags() []string {
+	switch {
+	case c.Namespace != "":
+		return []string{"--namespace", c.Namespace}
+	case c.TemporalNamespace != client.DefaultNamespace || c.flagSet.Changed(temporalNamespaceFlag):
+		return []string{"--" + temporalNamespaceFlag, c.TemporalNamespace}
+	}
+	return nil
 }

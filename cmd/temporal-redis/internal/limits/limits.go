@@ -149,7 +149,6 @@ func (c *limitsCommand) connect(ctx context.Context, s cli.Streams, env cli.Look
 			return err
 		}
 	}
-	c.WarnOfUnusedNamespace(s, env)
 	return c.WithPluginForListing(ctx, s, env, do)
 }
 

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"go.temporal.io/sdk/client"
 	"golang.org/x/term"
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
@@ -113,7 +112,8 @@ func (c *releaseCommand) find(all []locking.Held, name string, dialog io.Writer,
 	isQueue := slices.ContainsFunc(all, func(h locking.Held) bool { return h.Resource == name && h.TaskQueue })
 	if len(named) == 0 && isQueue {
 		return locking.Held{}, fmt.Errorf("%s is a task queue, whose workers would take a released permit again; "+
-			"to free one, stop the activity or its worker, or allow more: %s", cli.Quoted(name), view.Command("limits set", []string{name, "N"}))
+			"to free one, stop the activity or its worker, or allow more: %s",
+			cli.Quoted(name), view.Command("limits set", []string{name, "N"}, c.NamespaceFlags()...))
 	}
 	if len(named) == 0 {
 		return locking.Held{}, fmt.Errorf("nobody holds a lock %s in the namespace %s; temporal-redis locks lists the locks", cli.Quoted(name), namespace)
@@ -132,12 +132,7 @@ func (c *locksCommand) releaseCommandFor(name string, permit int) string {
 	if permit > 0 {
 		flags = append(flags, "--permit", strconv.Itoa(permit))
 	}
-	if c.Namespace != "" {
-		flags = append(flags, "--namespace", c.Namespace)
-	} else if c.TemporalNamespace != client.DefaultNamespace {
-		flags = append(flags, "--temporal-namespace", c.TemporalNamespace)
-	}
-	return view.Command("locks release", []string{name}, flags...)
+	return view.Command("locks release", []string{name}, append(flags, c.NamespaceFlags()...)...)
 }
 
 // holderTable returns a row for each lease.
