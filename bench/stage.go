@@ -61,6 +61,7 @@ func pluginWith(ctx context.Context, env *harness.Env, options worker.Options) (
 	options.Logger = slog.New(slog.DiscardHandler)
 	options.Registerer = prometheus.NewRegistry()
 	options.Environment = func(string) (string, bool) { return "", false }
+	options.TemporalNamespace = client.DefaultNamespace // some rows use the plugin without a client
 	plugin, err := worker.NewPlugin(options)
 	if err != nil {
 		return nil, err

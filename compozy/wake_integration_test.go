@@ -274,6 +274,7 @@ func draftBesideSubtask(ctx workflow.Context) error {
 func newEnginePlugin(t *testing.T, server *redistest.Server) *temporalredis.Plugin {
 	t.Helper()
 	options := engineOptions("redis://"+server.Addr()+"/1", prometheus.NewRegistry())
+	options.TemporalNamespace = "default"
 	options.Environment = func(string) (string, bool) { return "", false }
 	options.Logger = slog.New(slog.NewTextHandler(testinfra.FailureLog(t), nil))
 	plugin, err := temporalredis.NewPlugin(options)

@@ -38,7 +38,7 @@ const (
 func testOptions() worker.Options {
 	return worker.Options{
 		Redis:       redisstate.Options{URL: "embedded://" + uuid.NewString()},
-		Environment: environment(nil),
+		Environment: environment(map[string]string{"TEMPORAL_NAMESPACE": "default"}),
 		Registerer:  prometheus.NewRegistry(),
 		Logger:      slog.New(slog.DiscardHandler),
 	}
@@ -47,7 +47,7 @@ func testOptions() worker.Options {
 // optionsFor returns testOptions with the Redis at this address.
 func optionsFor(address string) worker.Options {
 	o := testOptions()
-	o.Redis.URL = "redis://" + address
+	o.Redis.URL, o.TemporalNamespace = "redis://"+address, "default"
 	return o
 }
 

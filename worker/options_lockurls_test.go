@@ -42,8 +42,9 @@ func TestLockURLs_come_from_the_environment(t *testing.T) {
 			o.Redis.URL = ""
 			o.LockQuarantine = noQuarantine
 			o.Environment = environment(map[string]string{
-				"REDIS_URL":       "redis://" + configs.Addr(),
-				"REDIS_LOCK_URLS": strings.Join(urlsOf(masters), separator),
+				"TEMPORAL_NAMESPACE": "default",
+				"REDIS_URL":          "redis://" + configs.Addr(),
+				"REDIS_LOCK_URLS":    strings.Join(urlsOf(masters), separator),
 			})
 			manager, err := newPlugin(t, o).Locks(t.Context())
 			if err != nil {

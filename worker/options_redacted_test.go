@@ -43,6 +43,7 @@ func valuesWithSecrets(t *testing.T, scheme string) map[string]any {
 	options := worker.Options{LockURLs: []string{"rediss://app:" + canary + "@127.0.0.1:1"}, Registerer: prometheus.NewRegistry()}
 	options.Redis = redisstate.Options{URL: url, Password: canary, SentinelMaster: "main", SentinelPassword: canary, Keys: ring}
 	options.Redis.TLS.Config = &tls.Config{Certificates: []tls.Certificate{{PrivateKey: ed25519.PrivateKey(canary)}}}
+	options.TemporalNamespace = "default"
 	plugin, err := worker.NewPlugin(options)
 	if err != nil {
 		t.Fatal(err)

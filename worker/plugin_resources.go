@@ -34,7 +34,7 @@ func (p *Plugin) Store(ctx context.Context) (*redisstate.Store, error) {
 //
 // The plugin closes the client. Close what you created with it before you close the plugin.
 func (p *Plugin) Redis(ctx context.Context) (redis.UniversalClient, redisstate.Options, error) {
-	rt, err := p.open(ctx)
+	rt, err := p.openKeys(ctx)
 	if err != nil {
 		return nil, redisstate.Options{}, err
 	}
@@ -108,7 +108,7 @@ func (p *Plugin) Check(ctx context.Context) error {
 
 // fromRuntime opens Redis and returns a resource of the runtime.
 func fromRuntime[T any](ctx context.Context, p *Plugin, get func(*runtime) T) (resource T, err error) {
-	rt, err := p.open(ctx)
+	rt, err := p.openKeys(ctx)
 	if err != nil {
 		return resource, err
 	}

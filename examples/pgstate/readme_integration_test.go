@@ -64,7 +64,7 @@ func TestReadme_caches_rows_encrypted_and_under_the_prefix_of_the_plugin(t *test
 	environment := map[string]string{"REDIS_URL": server.URL(), "REDIS_ENCRYPTION_KEYS": "k1:" + base64.StdEncoding.EncodeToString([]byte("a key of 32 bytes, for this test"))}
 	plugin, err := temporalredis.NewPlugin(temporalredis.Options{
 		Environment: func(name string) (string, bool) { return environment[name], environment[name] != "" },
-		Logger:      slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		Logger:      slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(), TemporalNamespace: "default",
 	})
 	must(t, err)
 	defer plugin.Close(ctx)

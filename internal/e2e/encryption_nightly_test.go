@@ -93,6 +93,7 @@ func (f *keyFleet) deploy(ctx context.Context, variables map[string]string) {
 
 func (f *keyFleet) replace(ctx context.Context, i int, variables map[string]string) {
 	s := newSetup(f.t, f.url, func(o *worker.Options) {
+		o.TemporalNamespace = "default"
 		o.Environment = func(name string) (string, bool) { return variables[name], variables[name] != "" }
 		o.ExternalPayloads.MinBytes = 1024
 		o.Logger = slog.New(slog.NewTextHandler(&f.log, nil))

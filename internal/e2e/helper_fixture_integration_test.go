@@ -98,8 +98,11 @@ func newSetup(t *testing.T, redisURL string, options ...option) *setup {
 func newPlugin(t *testing.T, redisURL string, options ...option) *worker.Plugin {
 	t.Helper()
 	o := worker.Options{
-		Redis:       redisstate.Options{URL: redisURL},
-		Environment: func(string) (string, bool) { return "", false },
+		Redis: redisstate.Options{URL: redisURL},
+		Environment: func(name string) (string, bool) {
+			value, found := map[string]string{"TEMPORAL_NAMESPACE": client.DefaultNamespace}[name]
+			return value, found
+		},
 		// A busy machine needs this long to send the events that an outage delayed.
 		FlushTimeout: 30 * time.Second,
 

@@ -43,6 +43,6 @@ func buildProgram(t *testing.T, module string, source ...string) (program string
 func upgradeCommand(t *testing.T, redisURL, program string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), program, args...)
-	cmd.Env = append(procs.Environ("REDIS_", "TEMPORAL_"), "REDIS_URL="+redisURL, "TEMPORAL_ADDRESS="+temporalAddr)
+	cmd.Env = append(procs.Environ("REDIS_", "TEMPORAL_"), "REDIS_URL="+redisURL, "TEMPORAL_ADDRESS="+temporalAddr, "TEMPORAL_NAMESPACE=default")
 	return cmd
 }

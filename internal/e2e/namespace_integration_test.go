@@ -64,3 +64,19 @@ func TestWorkerWithTheWrongTemporalNamespaceLeavesRedisWorkToOthers(t *testing.T
 		t.Errorf("got the keys %q and %v; want none of the plain workflow", keys, err)
 	}
 }
+
+func TestPluginOnlyOnAWorkerTakesTheNamespaceOfThatWorker(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newPlainSetup(t)
+	plugin := newPlugin(t, redistest.Shared(t).URL(), func(o *worker.Options) {
+		o.Environment = func(name string) (string, bool) {
+			return map[string]string{"TEMPORAL_NAMESPACE": "another"}[name], true
+		}
+	})
+	s.serveHolds(t, sdkworker.Options{Plugins: []sdkworker.Plugin{plugin}}, succeed)
+	_, options, err := plugin.Redis(ctx)
+	if err != nil || options.Namespace != "temporal-redis:default" {
+		t.Fatalf("got the prefix %q and %v; want that of the worker", options.Namespace, err)
+	}
+	must(t, s.start(ctx, t, holdSteps, holding{Name: s.queue}).Get(ctx, nil))
+}

@@ -97,10 +97,11 @@ func (s *Stack) Stop() {
 
 func (s *Stack) connectRedis(ctx context.Context) (err error) {
 	s.Plugin, err = temporalredis.NewPlugin(temporalredis.Options{
-		Redis:       temporalredis.RedisOptions{URL: s.RedisURL},
-		Environment: func(string) (string, bool) { return "", false },
-		Logger:      quiet,
-		Registerer:  prometheus.NewRegistry(),
+		Redis:             temporalredis.RedisOptions{URL: s.RedisURL},
+		TemporalNamespace: "default", // the stack uses Redis before it has a client
+		Environment:       func(string) (string, bool) { return "", false },
+		Logger:            quiet,
+		Registerer:        prometheus.NewRegistry(),
 	})
 	if err != nil {
 		return err

@@ -80,7 +80,7 @@ func TestRecipe_of_reloading_fails_without_the_workers_namespace(t *testing.T) {
 	_, err := ofWorkers.Set(t.Context(), temporalredis.Entry{ID: "wrong", Value: "of another tenant"})
 	testinfra.Must(t, err)
 
-	if err := reloadConfigs(t.Context(), storeOf(""), source); err == nil {
+	if err := reloadConfigs(t.Context(), storeOf("default"), source); err == nil {
 		t.Error("got no error, although no config was checked")
 	}
 	testinfra.Must(t, reloadConfigs(t.Context(), ofWorkers, source))

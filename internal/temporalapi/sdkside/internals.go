@@ -99,6 +99,16 @@ func CancelSource(ctx workflow.Context) workflow.Context {
 	}
 }
 
+// NamespaceOfWorker returns the Temporal namespace of the worker that is the registry of a plugin's StartWorker. It returns
+// "" for any other registry, such as that of a test environment.
+func NamespaceOfWorker(registry any) string {
+	namespace := field(field(reflect.ValueOf(registry), "executionParams"), "Namespace")
+	if namespace.Kind() != reflect.String {
+		return ""
+	}
+	return namespace.String()
+}
+
 // field returns a field of the struct that v is or points to, or the zero Value.
 func field(v reflect.Value, name string) reflect.Value {
 	for v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface {
