@@ -3,7 +3,6 @@ package redisstate
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -187,26 +186,25 @@ func TestPassword_errors_mention_quotes_and_blanks_around_it(t *testing.T) {
 	}
 }
 
-func TestOptionsFromEnv_warns_if_only_Compozys_variable_asks_for_TLS(t *testing.T) {
+func TestOptionsFromEnv_turns_TLS_on_for_Compozys_variable(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
-		url, theirs, ours string
-		wantWarning       bool
+		theirs, ours string
+		inCode, want TLSMode
+		isMalformed  bool
 	}{
-		{url: "redis://h", theirs: "true", wantWarning: true},
-		{url: "redis+cluster://h", theirs: "yes", wantWarning: true},
-		{url: "redis://h"},
-		{url: "redis://h", theirs: "false"},
-		{url: "redis://h", theirs: "true", ours: "true"},
-		{url: "rediss://h", theirs: "true"},
-		{url: "embedded://", theirs: "true"},
-		{url: "rediss://h:no-port", theirs: "true"},
+		{theirs: "true", want: TLSOn},
+		{theirs: "1", want: TLSOn},
+		{theirs: "false"},
+		{theirs: "yes", isMalformed: true},
+		{theirs: "true", ours: "false", want: TLSOff},
+		{theirs: "yes", ours: "true", want: TLSOn},
+		{theirs: "true", inCode: TLSOff, want: TLSOff},
 	} {
-		var log strings.Builder
-		base := Options{URL: test.url, Logger: slog.New(slog.NewTextHandler(&log, nil))}
-		must(t, errorOf(OptionsFromEnv(base, env(map[string]string{"REDIS_TLS_ENABLED": test.theirs, "REDIS_TLS": test.ours}))))
-		if strings.Contains(log.String(), "REDIS_TLS=true") != test.wantWarning {
-			t.Errorf("%+v: got the log %q", test, log.String())
+		variables := env(map[string]string{"REDIS_TLS_ENABLED": test.theirs, "REDIS_TLS": test.ours})
+		got, err := OptionsFromEnv(Options{TLS: TLSOptions{Mode: test.inCode}}, variables)
+		if got.TLS.Mode != test.want || (err != nil) != test.isMalformed {
+			t.Errorf("%+v: got the mode %v and the error %v", test, got.TLS.Mode, err)
 		}
 	}
 }
