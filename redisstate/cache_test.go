@@ -115,7 +115,7 @@ func TestCache_treats_damaged_states_as_misses(t *testing.T) {
 }
 
 // Callers may share a load, so it must not see the transaction of the first one.
-func TestCache_gives_Load_only_the_span_and_the_baggage_of_its_caller(t *testing.T) {
+func TestCache_gives_Load_only_the_span_of_its_caller(t *testing.T) {
 	t.Parallel()
 	type transactionKey struct{}
 	span := trace.NewSpanContext(trace.SpanContextConfig{TraceID: trace.TraceID{1}, SpanID: trace.SpanID{2}})
@@ -140,8 +140,8 @@ func TestCache_gives_Load_only_the_span_and_the_baggage_of_its_caller(t *testing
 	if got := trace.SpanContextFromContext(ofLoad); !got.Equal(span) {
 		t.Errorf("got the span %v; want %v", got, span)
 	}
-	if got := baggage.FromContext(ofLoad); got.Member("tenant").Value() != "x" {
-		t.Errorf("got the baggage %v; want %v", got, tenant)
+	if got := baggage.FromContext(ofLoad); got.Len() > 0 {
+		t.Errorf("got the baggage %v; want none", got)
 	}
 }
 
