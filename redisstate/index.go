@@ -2,6 +2,7 @@ package redisstate
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -17,6 +18,8 @@ import (
 // A workflow has two indexes: one lists the ids of its configs, the other their previous versions,
 // as "<digest> <id>". Both are sorted sets. A score is the time when the member expires, in Unix
 // microseconds, by the clock of the process that wrote it.
+//
+// A config id with previous versions has a third index, which lists their digests for Delete.
 //
 // An index may also list configs that are gone or now belong to another workflow, so readers check
 // the header of each config. Scores are used only to remove members long after their expiry.
@@ -37,22 +40,19 @@ const (
 
 // add queues commands that keep a config listed for at least ttl. A key with a digest is a previous version.
 func (x *workflowIndex) add(ctx context.Context, p redis.Pipeliner, workflow string, at Key, ttl time.Duration) {
-	if workflow == "" {
-		return
+	switch {
+	case at.Digest != "": // previous versions are rarely written, so each write can afford a trim
+		x.addMember(ctx, p, x.space.ConfigVersions(at.ID), string(at.Digest), ttl, true)
+		if workflow != "" {
+			x.addMember(ctx, p, x.space.WorkflowPreviousIndex(workflow), string(at.Digest)+" "+at.ID, ttl, true)
+		}
+	case workflow != "":
+		x.addMember(ctx, p, x.space.WorkflowIndex(workflow), at.ID, ttl, x.claimTrim(x.now()))
 	}
-	now := x.now()
-	var index, member string
-	var trim bool
-	if at.Digest == "" {
-		index = x.space.WorkflowIndex(workflow)
-		member = at.ID
-		trim = x.claimTrim(now)
-	} else {
-		index = x.space.WorkflowPreviousIndex(workflow)
-		member = string(at.Digest) + " " + at.ID
-		trim = true // previous versions are rarely written, so each write can afford a trim
-	}
+}
 
+func (x *workflowIndex) addMember(ctx context.Context, p redis.Pipeliner, index, member string, ttl time.Duration, trim bool) {
+	now := x.now()
 	if trim {
 		longExpired := now.Add(-trimAfter).UnixMicro()
 		p.ZRemRangeByScore(ctx, index, "-inf", strconv.FormatInt(longExpired, 10))
@@ -94,4 +94,26 @@ func (x *workflowIndex) list(ctx context.Context, op operation, workflow string)
 		listed = append(listed, Key{ID: id, Digest: Digest(digest)})
 	}
 	return listed, nil
+}
+
+// versionsOf returns the listed previous versions of the keys without a digest.
+func (x *workflowIndex) versionsOf(ctx context.Context, keys []Key) (versions []Key, _ error) {
+	ids := slices.DeleteFunc(slices.Clone(keys), func(key Key) bool { return key.Digest != "" })
+	for part := range slices.Chunk(ids, maxBatch) {
+		digests := make([]*redis.StringSliceCmd, len(part))
+		err := x.pipeline(ctx, opDelete, func(p redis.Pipeliner) {
+			for i, key := range part {
+				digests[i] = p.ZRangeByScore(ctx, x.space.ConfigVersions(key.ID), &redis.ZRangeBy{Min: "-inf", Max: "+inf"})
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+		for i, key := range part {
+			for _, digest := range digests[i].Val() {
+				versions = append(versions, Key{ID: key.ID, Digest: Digest(digest)})
+			}
+		}
+	}
+	return versions, nil
 }

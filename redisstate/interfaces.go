@@ -28,9 +28,9 @@ type ConfigStore interface {
 	// it. If the id had different content, that stays readable by its refs, although concurrent
 	// writers of one id can leave it briefly missing (see Store.Set).
 	Set(ctx context.Context, entries ...Entry) ([]Ref, error)
-	// Delete removes configs and returns how many existed: the current content of the key's id or,
-	// with a digest, exactly that content. Refs to overwritten content keep working, and other
-	// processes may still have the removed content in their near caches. The count may be too low
+	// Delete removes configs and returns how many existed: all versions of the key's id or, with a
+	// digest, exactly that content. An id counts if it had current content. Other processes may
+	// still have the removed content in their near caches. The count may be too low
 	// if a connection broke and the client retried the command. With ErrInvalidKey it removes
 	// nothing.
 	Delete(ctx context.Context, keys ...Key) (int, error)

@@ -182,5 +182,9 @@ func (m *model) delete(key Key) {
 	if m.isCurrent(key) {
 		delete(m.current, key.ID)
 	}
-	delete(m.previous, Ref(key))
+	for ref := range m.previous {
+		if ref.ID == key.ID && (key.Digest == "" || key.Digest == ref.Digest) {
+			delete(m.previous, ref)
+		}
+	}
 }

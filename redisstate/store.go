@@ -201,12 +201,19 @@ func (s *Store) RefOf(e Entry) (Ref, error) {
 	return writes[0].Ref, nil
 }
 
-// Delete implements ConfigStore, in three round trips. If another writer overwrites an id
+// Delete implements ConfigStore, in up to three round trips. If another writer overwrites an id
 // concurrently, Delete by a ref may remove that too.
 func (s *Store) Delete(ctx context.Context, keys ...Key) (int, error) {
 	found, existing, err := s.keys.find(ctx, opDelete, keys)
 	if err != nil {
 		return 0, err
+	}
+	versions, err := s.keys.index.versionsOf(ctx, keys)
+	if err != nil {
+		return 0, err
+	}
+	for _, at := range versions {
+		found = append(found, header{at: at, digest: at.Digest})
 	}
 	err = s.remove(ctx, found)
 	for _, key := range keys { // the near cache may have a config that Redis has lost
