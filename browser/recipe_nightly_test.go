@@ -31,7 +31,7 @@ func TestRecipe_skips_a_PENDING_that_arrives_late(t *testing.T) {
 	s.flush()
 	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
 	must(t, err)
-	live, err := web.NewHandler(hub, web.Options{})
+	live, err := web.NewHandler(hub, web.Options{Authorize: web.AllowAll})
 	must(t, err)
 	page, _ := openWithRecipe(t, live, "")
 	page.run(`window.got = []; void watch('order', event => got.push((event.task_id ?? 'run') + ' ' + event.status))`)

@@ -59,7 +59,7 @@ paragraph-6: CANCELED`
 	s.flush()
 	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
 	must(t, err)
-	live, err := web.NewHandler(hub, web.Options{})
+	live, err := web.NewHandler(hub, web.Options{Authorize: web.AllowAll})
 	must(t, err)
 	page := openServicePage(t, live, "report")
 	page.click("button")

@@ -18,27 +18,26 @@ import (
 // tokenVariable is the variable with the token that protects the web UI.
 const tokenVariable = "TEMPORAL_REDIS_TOKEN"
 
-// checkAccess rejects flags with which other machines could read the workflows without a token and without TLS.
+// checkAccess rejects a server without a token, unless it is only for this machine, or has --allow-all. A certificate or
+// an empty token shows that the server is meant for others too.
 func (v *serveCommand) checkAccess(env cli.Lookup) error {
-	token, _ := env(tokenVariable)
+	const remedy = "set " + tokenVariable + " to require a password, or pass --allow-all if a proxy authenticates all visitors"
+	token, isSet := env(tokenVariable)
 	hasCert := v.certFile != ""
 	hasKey := v.keyFile != ""
-	if hasCert != hasKey {
+	switch {
+	case hasCert != hasKey:
 		return errors.New("--tls-cert and --tls-key need each other")
-	}
-	if !hasCert && token == "" && !isLoopback(v.listen) {
-		return fmt.Errorf("--listen %s is open to other machines; set %s to require a password, or listen on 127.0.0.1", v.listen, tokenVariable)
+	case token != "", v.allowsAll:
+		return nil
+	case isSet:
+		return errors.New("the token is empty; " + remedy)
+	case !isLoopback(v.listen):
+		return fmt.Errorf("--listen %s is open to other machines; listen on 127.0.0.1, %s", v.listen, remedy)
+	case hasCert:
+		return errors.New("TLS only encrypts, so everybody who reaches the server could read all workflows; " + remedy)
 	}
 	return nil
-}
-
-// warnOfOpenAccess warns if the server has TLS but no token. checkAccess accepts that, because a proxy in front of the
-// server may authenticate the visitors.
-func (v *serveCommand) warnOfOpenAccess(s cli.Streams, env cli.Lookup) {
-	if token, _ := env(tokenVariable); token == "" && v.certFile != "" {
-		cli.Warn(s, "everybody who reaches %s can read all workflows, because TLS only encrypts; set %s to require a password",
-			v.listen, tokenVariable)
-	}
 }
 
 // tlsConfig returns the server's settings for TLS, or nil without --tls-cert.
@@ -53,14 +52,14 @@ func (v *serveCommand) tlsConfig() (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}, nil
 }
 
-// guarded adds access control to handler. If a token is set, requests must have it. With neither a token nor TLS,
-// requests must have an allowed Host header.
+// guarded adds access control to handler. If a token is set, requests must have it. Otherwise they must have an allowed
+// Host header, which is any with --allow-all and no --host.
 func (v *serveCommand) guarded(handler http.Handler, env cli.Lookup) http.Handler {
 	token, _ := env(tokenVariable)
 	switch {
 	case token != "":
 		return requireToken(handler, token)
-	case v.certFile == "":
+	case !v.allowsAll || v.hosts != "":
 		return requireHost(handler, strings.Split(v.hosts, ","))
 	}
 	return handler
@@ -103,7 +102,7 @@ func requireToken(next http.Handler, token string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, given, ok := r.BasicAuth()
 		if !ok {
-			given = strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+			given = bearerToken(r.Header.Get("Authorization"))
 		}
 		matches := subtle.ConstantTimeCompare([]byte(given), []byte(token)) == 1
 		if !matches && !isProbe(r) {
@@ -113,4 +112,12 @@ func requireToken(next http.Handler, token string) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// bearerToken returns an Authorization header without the scheme Bearer, which is not case-sensitive.
+func bearerToken(header string) string {
+	if scheme, token, _ := strings.Cut(header, " "); strings.EqualFold(scheme, "Bearer") {
+		return strings.TrimLeft(token, " ")
+	}
+	return header
 }

@@ -94,6 +94,12 @@ func TestServe_requires_the_token(t *testing.T) {
 		"the data in a script": {
 			"/workflows/order-17", func(r *http.Request) { r.Header.Set("Authorization", "Bearer C4n4ry") }, http.StatusOK, `"charge"`,
 		},
+		"the scheme in lower case": {
+			"/workflows", func(r *http.Request) { r.Header.Set("Authorization", "bearer C4n4ry") }, http.StatusOK, "order-17",
+		},
+		"the token in lower case": {
+			"/workflows", func(r *http.Request) { r.Header.Set("Authorization", "Bearer c4n4ry") }, http.StatusUnauthorized, "the password is the token",
+		},
 		"metrics":                 {"/metrics", func(r *http.Request) { r.SetBasicAuth("", "C4n4ry") }, http.StatusOK, "go_goroutines"},
 		"a probe without a token": {"/readyz", anonymous, http.StatusOK, "ready"},
 		"no token":                {"/workflows", anonymous, http.StatusUnauthorized, "the password is the token"},
@@ -113,20 +119,24 @@ func TestServe_requires_the_token(t *testing.T) {
 	}
 }
 
-func TestServe_listens_to_other_machines_only_with_TLS_or_a_token(t *testing.T) {
+func TestServe_starts_without_a_token_only_for_this_machine_or_with_allow_all(t *testing.T) {
 	t.Parallel()
-	for _, address := range []string{":8088", "0.0.0.0:8088", "[::]:8088", "example.com:8088"} {
-		if v := (serveCommand{listen: address}); v.checkAccess(clitest.LookupIn(nil)) == nil {
-			t.Errorf("%s is accepted without TLS and a token", address)
+	withTLS := serveCommand{listen: "127.0.0.1:8088", certFile: "a.pem", keyFile: "a.key"}
+	for _, v := range []serveCommand{{listen: ":8088"}, {listen: "0.0.0.0:8088"}, {listen: "[::]:8088"}, {listen: "example.com:8088"}, withTLS} {
+		if err := v.checkAccess(clitest.LookupIn(nil)); err == nil || !strings.Contains(err.Error(), "--allow-all") {
+			t.Errorf("%s: got %v; want a refusal that names the remedies", v.listen, err)
 		}
+		must(t, v.checkAccess(clitest.LookupIn(map[string]string{tokenVariable: "C4n4ry"})))
+		v.allowsAll = true
+		must(t, v.checkAccess(clitest.LookupIn(nil)))
 	}
-	code, _, err := runCLI(t, newEventPublisher(t).env(), "serve", "--listen", ":0")
-	if code != exitUsage || !strings.Contains(err, "set TEMPORAL_REDIS_TOKEN to require a password, or listen on 127.0.0.1") {
+	code, _, err := runCLI(t, map[string]string{tokenVariable: " "}, "serve", "--listen", "127.0.0.1:0")
+	if code != exitUsage || !strings.Contains(err, "the token is empty; set TEMPORAL_REDIS_TOKEN") {
 		t.Errorf("got exit code %d, errors %q; want a refusal that names the remedies", code, err)
 	}
 	for args, want := range map[string]string{
-		"--tls-cert=a":                     "need each other",
-		"--tls-cert=a.pem --tls-key=a.pem": "--tls-key: no such file",
+		"--tls-cert=a": "need each other",
+		"--allow-all --tls-cert=a.pem --tls-key=a.pem": "--tls-key: no such file",
 	} {
 		code, _, err := runCLI(t, nil, strings.Fields("serve "+args)...)
 		if code == exitOK || !strings.Contains(err, want) {
@@ -151,6 +161,16 @@ func TestServe_without_a_token_answers_only_to_known_host_names(t *testing.T) {
 	}
 	if status, text := get(t, url+"/healthz", func(r *http.Request) { r.Host = "probe" }); status != http.StatusOK {
 		t.Errorf("/healthz: got %d %s; want 200", status, text)
+	}
+}
+
+func TestServe_with_allow_all_answers_to_any_host_name_unless_some_are_given(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]int{"--allow-all": http.StatusOK, "--allow-all --host box": http.StatusForbidden} {
+		url := startServe(t, newEventPublisher(t).env(), strings.Fields(flags)...)
+		if status, text := get(t, url+"/workflows", func(r *http.Request) { r.Host = "proxy.example" }); status != want {
+			t.Errorf("%s: got %d %s; want %d", flags, status, text, want)
+		}
 	}
 }
 

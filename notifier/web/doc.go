@@ -4,6 +4,7 @@
 //	hub, err := plugin.Subscriber(ctx)
 //	handler, err := web.NewHandler(hub, web.Options{
 //		StatusSource: worker.NewStatusSource(c, nil), Namespace: "default", Limits: plugin.Limits,
+//		Authorize: mayWatch, // or web.AllowAll
 //	})
 //	mux.Handle("/live/", http.StripPrefix("/live", handler))
 //
@@ -35,6 +36,7 @@
 package web
 
 // handler.go has the routes, and visitor.go the stream of one page. permissions.go decides when to call Options.Authorize.
-// stream.go writes Server-Sent Events, and holders.go hides the holders of locks that a client may not read.
+// parents.go finds the parents of unnamed children. stream.go writes Server-Sent Events, and holders.go hides the holders
+// of locks and the parents that a client may not read.
 // stream_context.go keeps a stream from panicking when fasthttp shuts down.
 // The folder page has what runs in the browser; start at page.js.

@@ -83,9 +83,18 @@ func TestNewHandler_refuses_a_wrong_address_of_Temporals_UI(t *testing.T) {
 		{Namespace: "default", TemporalUI: "javascript://x/"},
 		{TemporalUI: "http://localhost:8233"},
 	} {
+		options.Authorize = AllowAll
 		_, err := NewHandler(new(notifier.Hub), options)
 		if !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), "http://localhost:8233") {
 			t.Errorf("%+v: got %v; want ErrInvalidOptions with an example", options, err)
 		}
+	}
+}
+
+func TestNewHandler_refuses_options_that_do_not_say_who_may_read(t *testing.T) {
+	t.Parallel()
+	_, err := NewHandler(new(notifier.Hub), Options{})
+	if !errors.Is(err, ErrInvalidOptions) || !strings.Contains(err.Error(), "web.AllowAll") {
+		t.Errorf("got %v; want ErrInvalidOptions with the remedy", err)
 	}
 }

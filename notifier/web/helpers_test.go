@@ -48,6 +48,9 @@ func start(t *testing.T, options Options) *fixture {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = hub.Close() })
+	if options.Authorize == nil {
+		options.Authorize = AllowAll
+	}
 	handler, err := NewHandler(hub, options)
 	if err != nil {
 		t.Fatal(err)

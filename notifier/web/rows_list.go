@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,7 +40,7 @@ type query struct {
 }
 
 func queryOf(r *http.Request) (query, error) {
-	values := r.URL.Query()
+	values := (&url.URL{RawQuery: strings.Clone(r.URL.RawQuery)}).Query() // fasthttp reuses the strings of a request
 	q := query{
 		selected: values.Get("workflow"),
 		words:    strings.Fields(strings.ToLower(values.Get("search"))),

@@ -39,6 +39,7 @@ func TestRows_limits_show_a_visitor_only_its_own_workflows(t *testing.T) {
 	all := []limits.Status{
 		fullLimit(limits.Queue, "models", limits.Holder{}, limits.Holder{}),
 		fullLimit(limits.Named, "mail", limits.Holder{WorkflowID: "mine", Task: "send"}, limits.Holder{WorkflowID: "secret-unlisted", Task: "secret-a"}),
+		fullLimit(limits.Queue, "secret-queue", limits.Holder{}),
 		fullLimit(limits.Named, "secret-tenant", limits.Holder{WorkflowID: "secret-1", Task: "secret-b"}),
 	}
 	list := func(context.Context) ([]limits.Status, error) { return all, nil }
@@ -56,10 +57,10 @@ func TestRows_limits_show_a_visitor_only_its_own_workflows(t *testing.T) {
 		return p
 	}
 
-	everything := fmt.Sprint(open(nil).parts)
-	for secret := range strings.FieldsSeq("1 2 unlisted tenant lock a b c d e f g") {
+	everything := fmt.Sprint(open(AllowAll).parts)
+	for secret := range strings.FieldsSeq("1 2 unlisted queue tenant lock a b c d e f g") {
 		if !strings.Contains(everything, `"secret-`+secret+`"`) {
-			t.Errorf("without Authorize, secret-%s is missing in %s", secret, everything)
+			t.Errorf("with AllowAll, secret-%s is missing in %s", secret, everything)
 		}
 	}
 

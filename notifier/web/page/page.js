@@ -88,8 +88,14 @@ function connect() {
       else drawChanges();
     });
   }
+  let endIsPlanned = false; // the server needs a new request to check permissions
+  mine.addEventListener('reconnect', () => { endIsPlanned = true; });
   mine.onerror = async () => {
     const refused = mine.readyState === EventSource.CLOSED; // else the browser tries again
+    if (endIsPlanned && !refused) {
+      endIsPlanned = false;
+      return;
+    }
     if (refused) setTimeout(() => { if (stream === mine) connect(); }, 5000);
     const why = refused ? await refusal(request) : '';
     if (stream === mine) lost = why || lostConnection;
