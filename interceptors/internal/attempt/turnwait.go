@@ -292,9 +292,10 @@ type waitError struct {
 
 func (*waitError) Unwrap() error { return locking.ErrNotAcquired }
 
-// Error is what Temporal's UI shows as the last failure.
+// Error is what Temporal's UI shows as the last failure. It does not name the holder, which may belong to another tenant:
+// after a timeout the workflow gets this text, and can pass it on to anybody.
 func (e *waitError) Error() string {
-	id, holder := e.why.id, e.why.waiting.Owner
+	id := e.why.id
 	kind := "limit"
 	if id.Kind == limits.Lock {
 		kind = "lock"
@@ -305,10 +306,6 @@ func (e *waitError) Error() string {
 		return text + " (lock masters have restarted)"
 	case id.Kind != limits.Lock:
 		return text + " (" + e.why.state.Why() + ")"
-	case holder.WorkflowID != "" && holder.Task == "":
-		return fmt.Sprintf("%s, held by %s", text, holder.WorkflowID)
-	case holder.WorkflowID != "":
-		return fmt.Sprintf("%s, held by %s (%s)", text, holder.WorkflowID, holder.Task)
 	}
 	return text
 }

@@ -56,7 +56,7 @@ func ReasonOf(err error) string {
 	if err == nil {
 		return ""
 	}
-	return excerpt.Line(WithoutQueries(textOf(err)), maxReasonBytes)
+	return excerpt.Line(MaskURLs(textOf(err)), maxReasonBytes)
 }
 
 func textOf(err error) string {

@@ -18,7 +18,7 @@ func TestReasonIsOneBoundedLine(t *testing.T) {
 func TestReasonHasNoQueryString(t *testing.T) {
 	t.Parallel()
 	got := ReasonOf(&url.Error{Op: "Post", URL: "https://api.example.com/v1/models/m:generate?alt=sse&key=SECRET", Err: errors.New("why?")})
-	if want := `Post "https://api.example.com/v1/models/m:generate?…": why?`; got != want {
+	if want := `Post "https://api.example.com/v1/models/…?…": why?`; got != want {
 		t.Errorf("got %q; want %q", got, want)
 	}
 }

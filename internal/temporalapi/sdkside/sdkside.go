@@ -5,11 +5,11 @@
 //
 //	workflow code -> the plugin -> the worker's interceptors -> the client's interceptors -> First -> the SDK
 //
-// A workflow's result takes the same path, so that position also sees it as history will record it.
+// The result of a workflow or an activity takes the same path, so that position also sees it as history will record it.
 //
 // If only the worker has the plugin, the client's interceptors are between First and the SDK.
 //
-// internals.go and failures.go rely on details that the SDK does not document. TestOwnInterceptor* and
+// internals.go, client.go and failures.go rely on details that the SDK does not document. TestOwnInterceptor* and
 // TestEventsShowNoMoreOfAnErrorThanHistory in internal/e2e cover them, and `make versions` runs those on the newest SDK.
 package sdkside
 

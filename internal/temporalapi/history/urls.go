@@ -7,13 +7,52 @@ import (
 	"github.com/compozy/temporal-redis/internal/excerpt"
 )
 
-// maxSearched is the length of output, in bytes, at which WithoutQueries stops searching and truncates the text. Events
+// maxSearched is the length of output, in bytes, at which withoutQueries stops searching and truncates the text. Events
 // contain only the beginning of the text anyway, and searching a megabyte would block a workflow's code for 0.2 s.
 const maxSearched = 8 * maxReasonBytes
 
-// WithoutQueries removes the query strings from the URLs in an error's text. They may have an API key, and net/http puts the
-// whole URL into its errors. A query may contain spaces and quotes, so if its end is in doubt, more is removed.
-func WithoutQueries(text string) string {
+// MaskURLs replaces the login, the path and the query of each URL in an error's text with "…". net/http puts the whole URL
+// into its errors, and each of these parts may have a secret: the URL of a webhook is its password.
+func MaskURLs(text string) string {
+	text = withoutQueries(text)
+	if len(text) > 2*maxSearched {
+		text = excerpt.Of(text, 2*maxSearched) + excerpt.CutMark
+	}
+	text = login.ReplaceAllString(text, "$1…@")
+	return pathOfURL.ReplaceAllStringFunc(text, func(url string) string {
+		parts := pathOfURL.FindStringSubmatch(url)
+		return parts[1] + maskPath(parts[2])
+	})
+}
+
+var (
+	login = regexp.MustCompile(`(:\\?/\\?/)[^\s/"?]*@`)
+	// pathOfURL matches a URL up to its host, and then its path and fragment. The second form of the beginning is how
+	// net/http reports a URL that lacks its scheme.
+	pathOfURL = regexp.MustCompile(`((?i:https?|wss?):\\?/\\?/[^\s/\\"?#]*|` +
+		`\b(?:Get|Head|Post|Put|Patch|Delete|parse) \\*"[\w.-]*(?::\d+|:\\?/\\?/[^\s/\\"?#]*)?)((?:\\?/|#)[^\s"?]*)`)
+	// publicStart matches the segments that the paths of many APIs start with. A list of words cannot let a secret pass,
+	// as a rule about what secrets look like would.
+	publicStart = regexp.MustCompile(`^(?:\\?/(?:v\d{1,2}(?:alpha|beta)?|api|chat|completions|embeddings|messages|models|responses)\b)*`)
+)
+
+// maskPath masks a path from its first segment that may be secret. It keeps the punctuation after a URL.
+func maskPath(path string) string {
+	trimmed := strings.TrimRight(path, ".,:;)]}>'`\\")
+	public := publicStart.FindString(trimmed)
+	rest := trimmed[len(public):]
+	if rest == "" || rest == "/" {
+		return path
+	}
+	if !strings.ContainsAny(rest[:1], `/\#`) { // the last word is only the start of a segment, as in /api-7Xk2
+		public = public[:strings.LastIndexByte(public, '/')]
+	}
+	return public + "/…" + path[len(trimmed):]
+}
+
+// withoutQueries removes the query strings from URLs. A query may contain spaces and quotes, so if its end is in doubt,
+// more is removed.
+func withoutQueries(text string) string {
 	var kept strings.Builder
 	for {
 		before, after, found := strings.Cut(text, "?")

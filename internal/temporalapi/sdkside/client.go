@@ -1,0 +1,37 @@
+package sdkside
+
+import (
+	"reflect"
+
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/converter"
+	"google.golang.org/grpc"
+)
+
+// The SDK does not show a plugin the options of a client that lacks the plugin. These functions read its fields, and
+// return nil for what they do not recognize, such as a test environment or a mock. TestProgramThatEncrypts* in internal/e2e
+// covers them.
+
+// ClientOfWorker returns the client of a worker.
+func ClientOfWorker(worker any) client.Client {
+	return unexported[client.Client](field(reflect.ValueOf(worker), "client"))
+}
+
+// DataConverterOf returns the data converter of a client.
+func DataConverterOf(c client.Client) converter.DataConverter {
+	return unexported[converter.DataConverter](field(reflect.ValueOf(c), "dataConverter"))
+}
+
+// InterceptorsOf returns the connection of a client, and all its gRPC interceptors as one.
+func InterceptorsOf(c client.Client) (*grpc.ClientConn, grpc.UnaryClientInterceptor) {
+	conn := field(reflect.ValueOf(c), "conn")
+	return unexported[*grpc.ClientConn](conn), unexported[grpc.UnaryClientInterceptor](field(field(conn, "dopts"), "unaryInt"))
+}
+
+// unexported returns the value of an unexported field, or the zero value.
+func unexported[T any](field reflect.Value) (value T) {
+	if field.CanAddr() {
+		value, _ = reflect.TypeAssert[T](reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem())
+	}
+	return value
+}

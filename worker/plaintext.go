@@ -1,0 +1,69 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.temporal.io/api/workflowservice/v1"
+	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/converter"
+	"google.golang.org/grpc"
+
+	"github.com/compozy/temporal-redis/internal/temporalapi/codecprobe"
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
+)
+
+// This file keeps out of Redis what a program hides from Temporal's history.
+
+// inspectOptions inspects a client that is about to connect, and adds a gRPC interceptor after all others.
+func (p *Plugin) inspectOptions(ctx context.Context, o *client.Options) error {
+	dialing := o.ConnectionOptions.DialOptions
+	o.ConnectionOptions.DialOptions = append(slices.Clip(dialing), grpc.WithChainUnaryInterceptor(p.noteFailureInterceptor))
+	ofProgram := slices.DeleteFunc(slices.Clone(dialing), func(option grpc.DialOption) bool {
+		_, isOwn := option.(ownDialOption)
+		return isOwn
+	})
+	return p.refusePlaintext(ctx, o.DataConverter, codecprobe.ChainOfOptions(cmp.Or(o.HostPort, client.DefaultHostPort), ofProgram))
+}
+
+// ownDialOption marks the plugin's gRPC interceptors. A probe leaves them out, because they would keep its connection.
+type ownDialOption struct{ grpc.DialOption }
+
+// inspectConnected inspects a data converter, and the connection of a client that the plugin may not have configured.
+func (p *Plugin) inspectConnected(ctx context.Context, data converter.DataConverter, c client.Client) error {
+	chain := codecprobe.ChainOf(sdkside.InterceptorsOf(c))
+	if changes, err := codecprobe.ChangesFailures(ctx, chain); changes || err != nil {
+		p.hidesErrors.Store(true)
+	}
+	return p.refusePlaintext(ctx, data, chain)
+}
+
+// noteFailureInterceptor is a gRPC interceptor. It looks at the request that the SDK sends before a worker polls.
+func (p *Plugin) noteFailureInterceptor(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	if _, isFirst := request.(*workflowservice.GetSystemInfoRequest); isFirst && codecprobe.FollowsFailureInterceptor() {
+		p.hidesErrors.Store(true)
+	}
+	return invoke(ctx, method, request, reply, conn, options...)
+}
+
+// refusePlaintext returns an error if the program encrypts its payloads, and has given the plugin no keys. With keys it
+// calls none of the program's code.
+func (p *Plugin) refusePlaintext(ctx context.Context, data converter.DataConverter, chain codecprobe.Chain) error {
+	const remedy = "set REDIS_ENCRYPTION_KEYS to a key, or to none if Redis may have plaintext (docs/security.md)"
+	if p.options.Redis.Keys != nil {
+		return nil
+	}
+	encrypts, err := codecprobe.Encrypts(ctx, data, chain)
+	switch {
+	case err != nil:
+		return fmt.Errorf("worker: cannot check whether the client encrypts its payloads: %w; %s", err, remedy)
+	case encrypts:
+		return errors.New("worker: the client encrypts its payloads, but Redis would get configs, sessions and large payloads in plaintext; " + remedy)
+	}
+	return nil
+}
