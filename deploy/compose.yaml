@@ -1,8 +1,9 @@
 # Redis, Temporal, Prometheus and Grafana for workers on this machine, with Docker Compose 2.23.1 or
 # newer (older ones refuse the "content" of configs):
 #
-#   docker compose -f deploy/compose.yaml up
-#   REDIS_URL=redis://worker:SECRET@localhost:6379 go run .
+#   export REDIS_PASSWORD=$(openssl rand -hex 24)
+#   docker compose -f deploy/compose.yaml up --detach
+#   REDIS_URL=redis://worker@localhost:6379 go run .
 #
 # Prometheus scrapes plugin.Handler() on port 9090 of this machine. On Linux let it listen on
 # ":9090": containers do not reach localhost.
@@ -10,13 +11,22 @@
 services:
   redis:
     image: redis:8
-    command: redis-server /etc/redis.conf --aclfile /etc/users.acl
+    environment:
+      REDISCLI_AUTH: "${REDIS_PASSWORD:?choose a password for the Redis user worker, as the top of deploy/compose.yaml shows}"
+    # Enables the user worker with that password.
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        hash=$$(printf %s "$$REDISCLI_AUTH" | sha256sum | cut -d ' ' -f 1)
+        sed "s/^user worker off /user worker on #$$hash /" /etc/users.acl > /tmp/users.acl
+        exec docker-entrypoint.sh redis-server /etc/redis.conf --aclfile /tmp/users.acl
     ports: ["127.0.0.1:6379:6379"]
     volumes:
       - redis:/data
       - ./redis/redis.conf:/etc/redis.conf:ro
       - ./redis/users.acl:/etc/users.acl:ro
-    healthcheck: { test: redis-cli --user worker --pass SECRET --no-auth-warning ping | grep PONG, interval: 5s }
+    healthcheck: { test: redis-cli --user worker ping | grep PONG, interval: 5s }
 
   temporal:
     image: temporalio/temporal:latest

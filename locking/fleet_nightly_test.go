@@ -5,7 +5,6 @@ package locking
 import (
 	"context"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -73,7 +72,7 @@ func TestFleet_takes_turns_on_a_Cluster(t *testing.T) {
 
 func TestFleet_takes_turns_on_three_masters_as_the_documented_user(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../docs/acl.md")
+	page, err := redistest.ReadACL("../docs/acl.md")
 	must(t, err)
 	rules := strings.Fields(regexp.MustCompile(`user locks (on .*)`).FindStringSubmatch(string(page))[1])
 	s := startMasters(t, 3, redistest.WithUser("locks", rules...))

@@ -5,7 +5,6 @@ package locking
 import (
 	"context"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -267,7 +266,7 @@ func TestHoldLeaseSurvivesAnOutage(t *testing.T) {
 
 func TestHoldNeedsOnlyTheRuleOfLockMasters(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../docs/acl.md")
+	page, err := redistest.ReadACL("../docs/acl.md")
 	must(t, err)
 	rule := regexp.MustCompile(`user locks on >SECRET (.*)`).FindSubmatch(page)[1]
 	server := redistest.Start(t, redistest.WithUser("locks", strings.Fields("on >secret "+string(rule))...))

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -99,7 +98,7 @@ func TestCheck_with_sentinels(t *testing.T) {
 		}
 	})
 	t.Run("needs only the documented user", func(t *testing.T) {
-		page, err := os.ReadFile("../docs/acl.md")
+		page, err := redistest.ReadACL("../docs/acl.md")
 		must(t, err)
 		_, rules, _ := strings.Cut(string(page), "    user watcher ")
 		rules, _, _ = strings.Cut(rules, "\n")

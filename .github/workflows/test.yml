@@ -37,7 +37,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     env:
-      REDIS_URL: redis://worker:SECRET@127.0.0.1:6379 # the user of deploy/redis/users.acl
+      REDIS_URL: redis://worker@127.0.0.1:6379 # the user of deploy/redis/users.acl
     steps:
       - uses: actions/checkout@v5
         with:
@@ -46,6 +46,7 @@ jobs:
         with:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
+      - run: echo "REDIS_PASSWORD=$(openssl rand -hex 24)" >> "$GITHUB_ENV"
       - run: docker compose -f deploy/compose.yaml up --wait redis
       - run: go run ./cmd/temporal-redis doctor
       - run: make contract URL="$REDIS_URL"

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"log/slog"
-	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -33,7 +32,7 @@ import (
 // documentedUser returns the ACL rules of a user from docs/acl.md.
 func documentedUser(t *testing.T, user string) redistest.Option {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/acl.md")
+	page, err := redistest.ReadACL("../../docs/acl.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +74,7 @@ func TestDoctor_passes_lock_masters_with_the_documented_user_and_with_that_of_ea
 
 func TestDoctor_names_the_commands_that_are_taken_from_the_shipped_user(t *testing.T) {
 	t.Parallel()
-	users, err := os.ReadFile("../../deploy/redis/users.acl")
+	users, err := redistest.ReadACL("../../deploy/redis/users.acl")
 	must(t, err)
 	shipped := regexp.MustCompile(`user worker .*`).FindString(string(users))
 	const noCleanup = "workers cannot clean up status events when Redis gets full; grant "

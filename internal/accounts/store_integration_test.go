@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -319,7 +318,7 @@ func TestAdmin_lists_finds_and_resumes_a_paused_account(t *testing.T) {
 
 func TestDocumented_ACL_users_can_share_list_and_resume_accounts(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/acl.md")
+	page, err := redistest.ReadACL("../../docs/acl.md")
 	must(t, err)
 	rulesOf := func(user string) []string {
 		return strings.Fields(regexp.MustCompile(`user ` + user + ` on >SECRET (.*)`).FindStringSubmatch(string(page))[1])

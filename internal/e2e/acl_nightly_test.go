@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -19,7 +18,7 @@ import (
 // For each row of the table in docs/acl.md, an activity runs with a config, a lock, a queue limit and events.
 func TestWorkerContinuesWithoutTheOptionalCommands(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/acl.md")
+	page, err := redistest.ReadACL("../../docs/acl.md")
 	must(t, err)
 	rows := regexp.MustCompile("(?m)^\\| `\\+(\\w+)`(, if you have separate lock masters)? \\|").FindAllStringSubmatch(string(page), -1)
 	if len(rows) == 0 {
@@ -54,7 +53,7 @@ func TestWorkerContinuesWithoutTheOptionalCommands(t *testing.T) {
 func TestThePrintedRuleConfinesAWorkerToItsNamespace(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	page, err := os.ReadFile("../../docs/acl.md")
+	page, err := redistest.ReadACL("../../docs/acl.md")
 	must(t, err)
 	rule := strings.TrimPrefix(regexp.MustCompile(`user acme .*`).FindString(string(page)), "user acme")
 	server := redistest.Start(t, redistest.WithUser("acme", strings.Fields(rule)...))

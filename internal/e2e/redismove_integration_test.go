@@ -44,10 +44,10 @@ func startAsDeployed(t *testing.T, dir string, flags ...string) *redistest.Serve
 	t.Helper()
 	settings, err := os.ReadFile("../../deploy/redis/redis.conf")
 	must(t, err)
-	users, err := os.ReadFile("../../deploy/redis/users.acl")
+	users, err := redistest.ReadACL("../../deploy/redis/users.acl")
 	must(t, err)
 	options := []redistest.Option{
-		redistest.WithACLFile(strings.Replace(string(users), "admin off", "admin on >"+adminPassword, 1)),
+		redistest.WithACLFile(strings.Replace(string(users), "admin on >SECRET", "admin on >"+adminPassword, 1)),
 		redistest.WithConfig("dir", dir),
 	}
 	for line := range strings.Lines(string(settings)) {
@@ -75,7 +75,7 @@ func moveByFailover(ctx context.Context, t *testing.T, old *redistest.Server) *r
 func moveByBackup(ctx context.Context, t *testing.T, old *redistest.Server) *redistest.Server {
 	t.Helper()
 	m := redisMove{dir: t.TempDir(), old: old}
-	m.run(ctx, t, `redis-cli -u "$OLD" --rdb backup.rdb`)
+	m.run(ctx, t, `redis-cli --user admin -u "$OLD" --rdb backup.rdb`)
 	for line := range strings.Lines(commandsOfMove(t, 2)) {
 		if flags, isStart := strings.CutPrefix(line, "redis-server redis.conf"); isStart {
 			m.next = startAsDeployed(t, m.dir, strings.Fields(strings.TrimRight(flags, "&\n"))...)
@@ -104,9 +104,9 @@ type redisMove struct {
 // run runs a line of the manual, and repeats it if its comment says so.
 func (m redisMove) run(ctx context.Context, t *testing.T, line string) {
 	t.Helper()
-	env := append(os.Environ(), "PASSWORD="+adminPassword, "OLD="+m.old.URLFor("admin", adminPassword))
+	env := append(os.Environ(), "REDISCLI_AUTH="+adminPassword, "OLD=redis://"+m.old.Addr())
 	if m.next != nil {
-		env = append(env, "NEW="+m.next.URLFor("admin", adminPassword))
+		env = append(env, "NEW=redis://"+m.next.Addr())
 	}
 	_, awaited, _ := strings.Cut(strings.TrimSpace(line), "# repeat until ")
 	testinfra.EventuallyContext(ctx, t, line, func() bool {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -103,7 +102,7 @@ func TestRollingDeployUnderLoadAndBack(t *testing.T) {
 // workerRule returns the ACL rule for workers from the manual in a source tree.
 func workerRule(t *testing.T, tree string) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(tree, "docs/acl.md"))
+	page, err := redistest.ReadACL(filepath.Join(tree, "docs/acl.md"))
 	must(t, err)
 	rule := regexp.MustCompile(`user worker (on .*)`).FindSubmatch(page)
 	if rule == nil {

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +19,7 @@ const password = "SECRET"
 // startRedis starts a server with the user worker of deploy/redis/users.acl, and adds rules to that user.
 func startRedis(t *testing.T, rules string) *redistest.Server {
 	t.Helper()
-	users, err := os.ReadFile("../../../deploy/redis/users.acl")
+	users, err := redistest.ReadACL("../../../deploy/redis/users.acl")
 	must(t, err)
 	_, deployed, _ := strings.Cut(string(users), "user worker ")
 	deployed, _, _ = strings.Cut(deployed, "\n")

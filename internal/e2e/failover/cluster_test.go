@@ -87,7 +87,7 @@ func TestKeys_survive_a_move_into_a_Cluster_a_repair_and_a_restore(t *testing.T)
 	for i := range keys {
 		single.do("set", key(i), i, "ex", 3600)
 	}
-	o.follow("Move from one server into a Cluster", 1, "OLD="+o.url("redis", "admin", single.addr))
+	o.follow("Move from one server into a Cluster", 1, "OLD=redis://"+single.addr)
 	c := restore()
 
 	for i, interrupt := range []func(slotMove){ // a slot has 10 keys

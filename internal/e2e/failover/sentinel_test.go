@@ -108,7 +108,7 @@ const throughSentinels, behindProxy = 1, 2
 func (g *sentinelGroup) failOver(block int) string {
 	g.Helper()
 	return g.run(printed(g.T, "deploying.md", "A planned failover", block),
-		"MASTER="+g.url("redis", "admin", g.master.addr), "SENTINEL="+g.url("redis", "admin", g.sentinels[0].addr), "NAME=main")
+		"REDISCLI_AUTH="+g.passwords["admin"], "MASTER=redis://"+g.master.addr, "SENTINEL=redis://"+g.sentinels[0].addr, "NAME=main")
 }
 
 // watchAnnouncement subscribes to the sentinel of the load's client. The function that it returns waits until that sentinel

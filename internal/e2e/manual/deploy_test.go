@@ -2,6 +2,7 @@ package manual
 
 import (
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -78,5 +79,16 @@ func parseYAML(t *testing.T, file string, into any) {
 	t.Helper()
 	if err := yaml.Unmarshal([]byte(read(t, file)), into); err != nil {
 		t.Fatalf("%s: %v", file, err)
+	}
+}
+
+// All users of a machine can read the arguments of a process.
+func TestPrintedCommandsTakeNoPasswordAsAnArgument(t *testing.T) {
+	t.Parallel()
+	withPassword := regexp.MustCompile(`redis-cli [^\n|]*( -a | --pass |\$\w*(PASSWORD|AUTH))|redis-cli (-e )?-u |redis://\w+:\$\w*PASSWORD`)
+	for _, file := range slices.Concat(filesBelow(t, "docs"), filesBelow(t, "deploy")) {
+		if command := withPassword.FindString(read(t, file)); command != "" {
+			t.Errorf("%s has %q; want --user, and the password in REDISCLI_AUTH", file, command)
+		}
 	}
 }

@@ -65,7 +65,7 @@ func TestCalls_on_a_lock_master_are_the_commands_of_its_documented_user(t *testi
 	t.Parallel()
 	page, err := fs.ReadFile(repository, "docs/acl.md")
 	testinfra.Must(t, err)
-	granted := strings.Split(regexp.MustCompile(`user locks on .*`).FindString(string(page)), " +")[1:]
+	granted := strings.Split(regexp.MustCompile(`user locks off .*`).FindString(string(page)), " +")[1:]
 	slices.Sort(granted)
 
 	want := append(commandsOf(lockCalls, newRedislockCalls), "ping", "info") // Conn.Inspect tries these two
