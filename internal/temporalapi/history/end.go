@@ -22,7 +22,11 @@ func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) {
 	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_FAILED:
 		failed := ev.GetWorkflowExecutionFailedEventAttributes()
 		end.Status = notifier.StatusFailed
-		end.Reason = ReasonOf(temporal.GetDefaultFailureConverter().FailureToError(failed.GetFailure()))
+		failure := temporal.GetDefaultFailureConverter().FailureToError(failed.GetFailure())
+		end.Reason = ReasonOf(failure)
+		if failed.GetFailure().GetEncodedAttributes() != nil { // a gRPC codec may have decrypted them
+			end.Reason = TypeOf(failure)
+		}
 		next = failed.GetNewExecutionRunId()
 	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TIMED_OUT:
 		end.Status, end.Reason = notifier.StatusTimedOut, "workflow time-out"
