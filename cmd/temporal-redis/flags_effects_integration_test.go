@@ -44,7 +44,8 @@ func TestWatch_and_serve_subscribe_to_sharded_channels_with_their_prefix(t *test
 func TestServe_uses_its_certificate(t *testing.T) {
 	t.Parallel()
 	cert, key := selfSigned(t)
-	url := startServe(t, newEventPublisher(t).env(), "--tls-cert", clitest.ConfigFile(t, string(cert)), "--tls-key", clitest.ConfigFile(t, string(key)))
+	url := startServe(t, newEventPublisher(t).env(), "--allow-all",
+		"--tls-cert", clitest.ConfigFile(t, string(cert)), "--tls-key", clitest.ConfigFile(t, string(key)))
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(cert)
 	browser := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trusted}, DisableKeepAlives: true}}

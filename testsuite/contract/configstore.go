@@ -43,7 +43,7 @@ var configStoreCases = []testCase[ConfigStoreBackend]{
 	{"keeps each digest's content while many write the same id", keepsContentUnderWriters},
 	{"distinguishes ids with any characters", keepsIDsApart},
 	{"lists and counts by workflow and prefix", listsScopes},
-	{"deletes current content by id and any content by digest", deletesByIDAndDigest},
+	{"deletes all versions by id and one version by digest", deletesByIDAndDigest},
 	{"writes nothing when an entry is invalid", writesAllOrNothing},
 	{"changes nothing when a key is invalid", rejectsInvalidKeys},
 

@@ -166,11 +166,11 @@ func deletesByIDAndDigest(tb testing.TB, b ConfigStoreBackend) {
 
 	removeOne(currentA, redisstate.ID("missing"))
 	for _, reader := range []testStore{s, b.open(tb)} {
-		reader.wantMissing(currentA, current)
-		reader.wantConfig(old, v1)
+		reader.wantMissing(currentA, current, old)
 		reader.wantIDs(ofTestWorkflow)
 	}
 
+	s.save("a", v1)
 	s.save("a", v2)
 	removeOne(old)
 	for _, reader := range []testStore{s, b.open(tb)} {
