@@ -117,3 +117,14 @@ func (x *workflowIndex) versionsOf(ctx context.Context, keys []Key) (versions []
 	}
 	return versions, nil
 }
+
+// unlistVersions removes deleted previous versions from the indexes of their ids.
+func (x *workflowIndex) unlistVersions(ctx context.Context, deleted []header) error {
+	return x.pipeline(ctx, opDelete, func(p redis.Pipeliner) {
+		for _, h := range deleted {
+			if h.at.Digest != "" {
+				p.ZRem(ctx, x.space.ConfigVersions(h.at.ID), string(h.at.Digest))
+			}
+		}
+	})
+}

@@ -201,7 +201,7 @@ func (s *Store) RefOf(e Entry) (Ref, error) {
 	return writes[0].Ref, nil
 }
 
-// Delete implements ConfigStore, in up to three round trips. If another writer overwrites an id
+// Delete implements ConfigStore, in up to four round trips. If another writer overwrites an id
 // concurrently, Delete by a ref may remove that too.
 func (s *Store) Delete(ctx context.Context, keys ...Key) (int, error) {
 	found, existing, err := s.keys.find(ctx, opDelete, keys)
@@ -234,8 +234,8 @@ func (s *Store) DeleteWorkflow(ctx context.Context, workflow string) (int, error
 	return len(current), s.remove(ctx, slices.Concat(current, previous))
 }
 
-// remove deletes configs from Redis and from this process's near cache. Indexes still list them until
-// they would have expired.
+// remove deletes configs from Redis and from this process's near cache. The indexes of workflows still list
+// them until they would have expired.
 func (s *Store) remove(ctx context.Context, configs []header) error {
 	for batch := range slices.Chunk(configs, maxBatch) {
 		err := s.pipeline(ctx, opDelete, func(p redis.Pipeliner) {
@@ -247,6 +247,9 @@ func (s *Store) remove(ctx context.Context, configs []header) error {
 		// Do this even after an error, since Redis may have executed the deletions.
 		for _, h := range batch {
 			s.near.drop(h.exact())
+		}
+		if err == nil { // otherwise a retry has to find the versions again
+			err = s.keys.index.unlistVersions(ctx, batch)
 		}
 		if err != nil {
 			return err

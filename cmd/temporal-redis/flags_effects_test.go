@@ -31,7 +31,7 @@ import (
 
 // requiredArgs are the arguments without which a command does not run in a test.
 var requiredArgs = map[string]string{
-	"watch": "a", "serve": "--listen 127.0.0.1:0", "config": "--workflow a", "locks release": "a --yes",
+	"watch": "a", "serve": "--listen 127.0.0.1:0", "config": "--workflow a", "locks release": "a --yes", "erase": "a/",
 	"limits set": "a 1", "limits pause": "a", "limits resume": "a", "limits reset": "a",
 }
 

@@ -25,6 +25,8 @@ var examples = map[string]string{
   TEMPORAL_REDIS_TOKEN=$(cat token.txt) temporal-redis serve --listen :8088`,
 	"config": `  temporal-redis config charge-1042
   temporal-redis config --workflow order-17`,
+	"erase": `  temporal-redis erase customer-7/ --dry-run
+  temporal-redis erase customer-7/ --temporal localhost:7233`,
 	"locks": `  temporal-redis locks
   REDIS_LOCK_URLS=redis://a:6379,redis://b:6379,redis://c:6379 \
     temporal-redis locks --json`,

@@ -9,7 +9,7 @@ import (
 
 func TestHelp_has_examples_and_short_lines(t *testing.T) {
 	t.Parallel()
-	for _, args := range []string{"--help", "watch --help", "serve --help", "config --help", "locks --help", "doctor --help"} {
+	for _, args := range []string{"--help", "watch --help", "serve --help", "config --help", "erase --help", "locks --help", "doctor --help"} {
 		_, out, _ := runCLI(t, nil, strings.Fields(args)...)
 		if !strings.Contains(out, "Examples:") {
 			t.Errorf("%s has no examples:\n%s", args, out)

@@ -102,7 +102,7 @@ func rootCommand(s cli.Streams, env cli.Lookup) *cobra.Command {
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
-	root.AddCommand(watch(s, env), serve(s, env), config(s, env),
+	root.AddCommand(watch(s, env), serve(s, env), config(s, env), erase(s, env),
 		locks.Command(s, env), limits.Command(s, env), doctor.Command(s, env), migrate(s), version(s))
 	cli.SetDefaultNamespace(root, env)
 	completeHelp(root)

@@ -6,115 +6,187 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.temporal.io/sdk/activity"
+	"go.temporal.io/sdk/client"
+	sdkworker "go.temporal.io/sdk/worker"
+	"go.temporal.io/sdk/workflow"
 
+	temporalredis "github.com/compozy/temporal-redis"
+	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
 
-func TestThePrintedStepsEraseOneCustomer(t *testing.T) {
+// tenantJob is the input of useEveryFeature. Text is in everything that the tenant stores.
+type tenantJob struct {
+	Tenant, Text string
+	Generations  int // of unnamed children
+	Waits        bool
+}
+
+func useEveryFeature(ctx workflow.Context, job tenantJob) error {
+	ctx = workflow.WithActivityOptions(ctx, attempts(1))
+	_ = temporalredis.RunLocked(ctx, job.Tenant+"/hold", func(ctx workflow.Context) error {
+		ctx = temporalredis.WithLimit(temporalredis.WithLock(ctx, job.Tenant+"/lock"), job.Tenant+"/limit", 2)
+		return workflow.ExecuteActivity(temporalredis.WithTask(ctx, job.Text), "act", job).Get(ctx, nil)
+	})
+	if job.Generations > 0 {
+		child := tenantJob{Tenant: job.Tenant, Text: job.Text, Generations: job.Generations - 1}
+		_ = workflow.ExecuteChildWorkflow(ctx, useEveryFeature, child).Get(ctx, nil)
+	}
+	if job.Waits {
+		workflow.GetSignalChannel(ctx, "resume").Receive(ctx, nil)
+	}
+	return errors.New(job.Text)
+}
+
+func storeInActivity(ctx context.Context, job tenantJob) error {
+	id := activity.GetInfo(ctx).WorkflowExecution.ID
+	_, err := temporalredis.SaveConfigs(ctx,
+		redisstate.Entry{ID: id + "/letter", Value: job.Text}, redisstate.Entry{ID: id + "/letter", Value: job.Text + " again"},
+		redisstate.Entry{ID: newID(), Value: job.Text})
+	session, errOfSession := activities.Session(ctx)
+	if err := errors.Join(err, errOfSession); err != nil {
+		return err
+	}
+	return errors.Join(errors.New(job.Text), session.Set(ctx, job.Text, job.Text), temporalredis.Progress(ctx, job.Text))
+}
+
+// storeOutsideOfWorkflows puts a tenant's text into the other kinds of data.
+func (s *setup) storeOutsideOfWorkflows(ctx context.Context, t *testing.T, job tenantJob) {
+	t.Helper()
+	name := job.Tenant + "/" + job.Text
+	store, err := s.plugin.Store(ctx)
+	must(t, err)
+	restored, err := store.RefOf(redisstate.Entry{ID: name, Value: name})
+	must(t, err)
+	must(t, errors.Join(
+		onlyError(store.Get(ctx, restored.Key())), store.SetMetadata(ctx, name, []byte(job.Text), 0),
+		onlyError(s.cacheOf(ctx, t, job.Text).Get(ctx, name)),
+		s.plugin.PauseLimit(ctx, worker.LimitID{Kind: worker.NamedLimit, Name: name}, worker.LimitChange{By: job.Text}),
+	))
+}
+
+func TestErasureOnAClusterLeavesNothingOfOneTenantAndAllOfTheOther(t *testing.T) {
 	t.Parallel()
-	for prefix, namespace := range map[string]option{
-		"temporal-redis:orders": func(o *worker.Options) { o.TemporalNamespace = "orders" },
-		"shop:europe":           func(o *worker.Options) { o.Redis.Namespace = "shop:europe" },
-	} {
-		t.Run(prefix, func(t *testing.T) {
-			t.Parallel()
-			testErasure(t, prefix, namespace)
-		})
+	ctx := testContext(t)
+	cluster := redistest.StartCluster(t, redistest.WithConfig("rdbcompression", "no"))
+	source := func(_ context.Context, key redisstate.Key) (redisstate.Entry, error) {
+		return redisstate.Entry{Value: key.ID}, nil
+	}
+	s := newSetup(t, cluster.URL(), func(o *worker.Options) { o.Redis.Source = redisstate.SourceFunc(source) })
+	w := s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(useEveryFeature)
+		register(r, "act", storeInActivity)
+	})
+	tenant := newID()
+	leaver, neighbor := tenantJob{Tenant: tenant, Text: "C4n4ry", Generations: 2}, tenantJob{Tenant: tenant + "0", Text: "K3pt", Generations: 2}
+	var runs []client.WorkflowRun
+	for _, job := range []tenantJob{leaver, neighbor} {
+		s.storeOutsideOfWorkflows(ctx, t, job)
+		runs = append(runs, s.startWith(ctx, t, client.StartWorkflowOptions{ID: job.Tenant + "/order"}, useEveryFeature, job))
+	}
+	for _, run := range runs {
+		s.events(ctx, t, run.GetID())
+	}
+
+	// Only Temporal knows that this workflow is terminated, and its record is still there.
+	open := s.startWith(ctx, t, client.StartWorkflowOptions{ID: tenant + "/open"}, useEveryFeature, tenantJob{Tenant: tenant, Text: leaver.Text, Waits: true})
+	testinfra.EventuallyContext(ctx, t, "the workflow has released its hold", func() bool {
+		return strings.Contains(strings.Join(slices.Collect(maps.Keys(dumpOf(ctx, t, s))), " "), "%252Fopen") && !s.hasLocks(ctx, t)
+	})
+	if report, err := s.plugin.Erase(ctx, tenant+"/", worker.EraseOptions{}); !slices.Equal(report.Open, []string{open.GetID()}) {
+		t.Fatalf("got %+v, %v; want a refusal because of the open workflow", report, err)
+	}
+	must(t, newPlainSetup(t).client.TerminateWorkflow(ctx, open.GetID(), "", ""))
+	w.Stop()
+
+	before := dumpOf(ctx, t, s)
+	report, err := s.plugin.Erase(ctx, tenant+"/", worker.EraseOptions{})
+	must(t, err)
+	if len(report.Deleted) != 9 || report.Deleted["sessions"] != 4 {
+		t.Errorf("got %v; want every kind of data, and the sessions of four workflows", report.Deleted)
+	}
+	after := dumpOf(ctx, t, s)
+	for key, value := range after {
+		isReport := strings.Contains(key, ":report:") // a worker's report on its limits expires within a minute
+		if text := key + value; !isReport && (strings.Contains(text, leaver.Text) || strings.Contains(text, tenant+"/") || strings.Contains(text, tenant+"%")) {
+			t.Errorf("%s still has %q", key, value)
+		}
+	}
+	for key, value := range before {
+		// The keys of locks expire soon, so only the lasting ones are compared.
+		isNeighbors := strings.Contains(key+value, neighbor.Text) || strings.Contains(key, ":fence:{"+neighbor.Tenant)
+		if isNeighbors && strings.Count(after[key], neighbor.Text) != strings.Count(value, neighbor.Text) || isNeighbors && after[key] == "" {
+			t.Errorf("%s had %q, and now has %q", key, value, after[key])
+		}
 	}
 }
 
-// testErasure erases a customer in the namespace that has this key prefix.
-func testErasure(t *testing.T, prefix string, namespace option) {
+func (s *setup) hasLocks(ctx context.Context, t *testing.T) bool {
+	t.Helper()
+	locks, err := s.plugin.Locks(ctx)
+	must(t, err)
+	held, err := locks.List(ctx)
+	must(t, err)
+	return len(held) > 0
+}
+
+func TestErasureCoversTheLockMastersThatItMayScan(t *testing.T) {
+	t.Parallel()
 	ctx := testContext(t)
-	server := redistest.Start(t, redistest.WithPersistence(), redistest.WithConfig("rdbcompression", "no"))
-	admin := server.Client(t)
-	for _, other := range []string{"customer-70", "old-customer-7"} {
-		storeEveryKind(ctx, t, server.URL(), other, "K3pt", namespace)
+	for rule, wantsKeys := range map[string]bool{"+scan": false, "-scan": true} {
+		master := redistest.Start(t, redistest.WithUser("locks", "on", ">pw", "~*", "+@all", rule))
+		s := &setup{plugin: newPlugin(t, redistest.Start(t).URL(), func(o *worker.Options) { o.LockURLs = []string{master.URLFor("locks", "pw")} })}
+		must(t, errors.Join(s.hold(ctx, t, "acme/a").Release(ctx), s.hold(ctx, t, "bolt/a").Release(ctx)))
+		report, err := s.plugin.Erase(ctx, "acme/", worker.EraseOptions{})
+		must(t, err)
+		keys := strings.Join(master.Client(t).Keys(ctx, "*").Val(), " ")
+		isReported := strings.Contains(strings.Join(report.Expiring, " "), "lock master 1")
+		if strings.Contains(keys, "acme") != wantsKeys || isReported != wantsKeys || !strings.Contains(keys, "bolt") {
+			t.Errorf("with %s, got the keys %s, and the report %+v", rule, keys, report)
+		}
 	}
-	storeEveryKind(ctx, t, server.URL(), "customer-7", "K3pt") // another customer, in the default namespace
-	storeEveryKind(ctx, t, server.URL(), "customer-7", "C4n4ry", namespace)
+}
+
+func TestThePrintedCommandRemovesErasedDataFromTheFilesOfRedis(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	server := startAsDeployed(t, t.TempDir(), "--rdbcompression", "no")
+	admin := server.ControlClient(t)
+	s := &setup{plugin: newPlugin(t, server.URLFor("worker", "SECRET"))}
+	s.save(ctx, t, redisstate.Entry{ID: "acme/letter", Value: "C4n4ry"})
 	must(t, admin.Save(ctx).Err())
-	before := dumpOf(ctx, t, admin)
-	if !strings.Contains(before, "C4n4ry") || !strings.Contains(filesOf(ctx, t, admin), "C4n4ry") {
-		t.Fatal("the search does not find the marker before the erasure")
+	must(t, onlyError(s.plugin.Erase(ctx, "acme/", worker.EraseOptions{})))
+	if !strings.Contains(filesOf(ctx, t, admin), "C4n4ry") {
+		t.Fatal("the search does not find the text before the command")
 	}
 
 	page, err := os.ReadFile("../../docs/security.md")
 	must(t, err)
-	steps := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
-	run := func(commands, keyPrefix string) (string, error) {
-		shell := exec.CommandContext(ctx, "sh", "-c", commands)
-		shell.Env = append(os.Environ(), "URL="+server.URL(), "KEY_PREFIX="+keyPrefix, "CUSTOMER=customer-7")
-		output, err := shell.CombinedOutput()
-		return string(output), err
-	}
-	deletion := steps[0][1]
-	for _, wrong := range []string{"", "temporal-redis:typo"} {
-		if output, err := run(deletion, wrong); err == nil || !strings.Contains(output, "KEY_PREFIX") {
-			t.Errorf("with the prefix %q, got %q and the error %v; want a failure that names KEY_PREFIX", wrong, output, err)
-		}
-	}
-	for _, step := range steps {
-		if output, err := run(step[1], prefix); err != nil || output == "" || strings.Contains(output, "ERR") {
-			t.Fatalf("%s: %v: %q", step[1], err, output)
-		}
-	}
-	if output, err := run(deletion, prefix); err != nil || output != "" {
-		t.Errorf("the second deletion has printed %q, with the error %v; want neither", output, err)
+	shell := exec.CommandContext(ctx, "sh", "-c", regexp.MustCompile(`(?m)^printf .*`).FindString(string(page)))
+	shell.Env = append(os.Environ(), "URL=redis://"+server.Addr(), "REDISCLI_AUTH="+adminPassword)
+	if output, err := shell.CombinedOutput(); err != nil || strings.Count(string(output), "Background") != 2 {
+		t.Fatalf("got %q, %v", output, err)
 	}
 	inProgress := regexp.MustCompile(`(in_progress|scheduled):1`)
 	testinfra.EventuallyContext(ctx, t, "the files are rewritten", func() bool { return !inProgress.MatchString(admin.Info(ctx, "persistence").Val()) })
-
-	after := dumpOf(ctx, t, admin)
-	if strings.Contains(after+filesOf(ctx, t, admin), "C4n4ry") {
-		t.Errorf("Redis or its files still have the marker; the keys are %v", admin.Keys(ctx, "*").Val())
+	if strings.Contains(filesOf(ctx, t, admin), "C4n4ry") {
+		t.Error("the files still have the text")
 	}
-	if got, want := strings.Count(after, "K3pt"), strings.Count(before, "K3pt"); got != want {
-		t.Errorf("got %d values of other customers; want %d", got, want)
-	}
-}
-
-// storeEveryKind puts a marker into each kind of data that can be erased.
-func storeEveryKind(ctx context.Context, t *testing.T, url, customer, marker string, options ...option) {
-	t.Helper()
-	id := customer + "/letter"
-	restored := redisstate.Entry{ID: customer + "/restored", Value: marker}
-	withSource := func(o *worker.Options) {
-		o.Redis.Source = redisstate.SourceFunc(func(context.Context, redisstate.Key) (redisstate.Entry, error) { return restored, nil })
-	}
-	s := &setup{plugin: newPlugin(t, url, append(options, withSource)...)}
-	s.save(ctx, t, redisstate.Entry{ID: id, Value: marker}, redisstate.Entry{ID: id, Workflow: id, Value: marker + " again"})
-	store, err := s.plugin.Store(ctx)
-	must(t, err)
-	ref, err := store.RefOf(restored)
-	must(t, err)
-	_, err = store.Get(ctx, ref.Key())
-	must(t, errors.Join(err, store.SetMetadata(ctx, id, []byte(marker), 0)))
-
-	sessions, err := s.plugin.Sessions(ctx)
-	must(t, err)
-	session, err := sessions.Open(redisstate.ExecutionID(id, "run"))
-	must(t, err)
-	must(t, session.Set(ctx, marker, marker))
-	_, err = s.cacheOf(ctx, t, marker).Get(ctx, id)
-	must(t, err)
-
-	publisher, err := s.plugin.Publisher(ctx)
-	must(t, err)
-	must(t, publisher.Publish(notifier.Event{WorkflowID: id, RunID: "run", Status: notifier.StatusFailed, Reason: marker, Final: true}))
-	must(t, s.plugin.Close(ctx))
 }
 
 // cacheOf returns a cache in which every id has this state.
@@ -129,16 +201,23 @@ func (s *setup) cacheOf(ctx context.Context, t *testing.T, state string) *rediss
 	return cache
 }
 
-// dumpOf returns all values of a Redis that has rdbcompression off.
-func dumpOf(ctx context.Context, t *testing.T, admin *redis.Client) string {
+// dumpOf returns the keys and values of a Cluster that has rdbcompression off.
+func dumpOf(ctx context.Context, t *testing.T, s *setup) map[string]string {
 	t.Helper()
-	keys, err := admin.Keys(ctx, "*").Result()
+	cluster, _, err := s.plugin.Redis(ctx)
 	must(t, err)
-	var all strings.Builder
-	for _, key := range keys {
-		all.WriteString(admin.Dump(ctx, key).Val())
-	}
-	return all.String()
+	var mu sync.Mutex
+	all := make(map[string]string)
+	must(t, cluster.(*redis.ClusterClient).ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+		mu.Lock()
+		defer mu.Unlock()
+		keys, err := master.Keys(ctx, "*").Result()
+		for _, key := range keys {
+			all[key] = master.Dump(ctx, key).Val()
+		}
+		return err
+	}))
+	return all
 }
 
 // filesOf returns the contents of all files of a Redis.

@@ -4,6 +4,7 @@
 //	activitytask   more time and attempts for activities that wait, and the slots of a worker
 //	callheader     what a workflow sends with each activity call
 //	codecprobe     whether a program encrypts its payloads, or hides its errors in gRPC
+//	erasure        deletes the data of a tenant that has no open workflows
 //	errtype        the types of the errors that the plugin returns to Temporal
 //	history        how a run ended, from the event that closed its history
 //	holdsweep      frees the holds of workflows that have closed without a release
