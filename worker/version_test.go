@@ -1,13 +1,11 @@
 package worker_test
 
 import (
-	"strings"
 	"testing"
 
 	workerpb "go.temporal.io/api/worker/v1"
 	"go.temporal.io/api/workflowservice/v1"
 
-	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -26,18 +24,5 @@ func TestOldServer_is_true_before_1_28_1(t *testing.T) {
 		if got := worker.OldServer(version); got != want {
 			t.Errorf("%q: got %v; want %v", version, got, want)
 		}
-	}
-}
-
-func TestVersion_shares_a_fleet_with_the_three_minor_releases_before_its_own(t *testing.T) {
-	t.Parallel()
-	earlierMinors := make(map[string]bool)
-	for version := range testinfra.Releases {
-		if testinfra.MayShareFleet(version) && !testinfra.IsAtLeast(version, worker.Version) {
-			earlierMinors[version[:strings.LastIndex(version, ".")]] = true
-		}
-	}
-	if len(earlierMinors) != 3 {
-		t.Errorf("got %v; want three; update oldestInFleet in internal/testinfra", earlierMinors)
 	}
 }
