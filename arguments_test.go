@@ -123,7 +123,9 @@ func TestLocks_keep_no_argument(t *testing.T) {
 	t.Parallel()
 	r := newRequest(t)
 	r.resumeBackground() // Acquire waits for it
-	m := must(locking.New(r.client, locking.Options{Logger: noLog, Registerer: prometheus.NewRegistry()}))
+	m := must(locking.New(r.client, locking.Options{
+		Namespace: "temporal-redis", Logger: noLog, Registerer: prometheus.NewRegistry(),
+	}))
 	defer r.end(closerOf(m.Close))
 
 	owner := locking.WithOwner(locking.Owner{Task: r.text("t"), WorkflowID: r.text("w")})

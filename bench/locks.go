@@ -107,6 +107,7 @@ func limitVsLock(ctx context.Context, env *harness.Env) (harness.Outcome, error)
 
 func newLockManager(ctx context.Context, env *harness.Env, clients ...redis.UniversalClient) (*locking.Manager, error) {
 	manager, err := locking.NewQuorum(clients, locking.Options{
+		Namespace:  "temporal-redis",
 		TTL:        lockTTL,
 		Quarantine: -1, // grant locks immediately: new servers cannot have lost any locks in a restart
 		Logger:     slog.New(slog.DiscardHandler),

@@ -34,7 +34,9 @@ var (
 
 func newLocks(t *testing.T, client redis.UniversalClient, o compozy.LockOptions) hostLockManager {
 	t.Helper()
-	m, err := locking.New(client, locking.Options{Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	m, err := locking.New(client, locking.Options{
+		Namespace: "temporal-redis", Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,7 +199,9 @@ func TestLockManager_accepts_a_TTL_above_the_quarantine(t *testing.T) {
 			_, conn := newStore(t)
 			clients = append(clients, conn.Client())
 		}
-		m, err := locking.NewQuorum(clients, locking.Options{Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+		m, err := locking.NewQuorum(clients, locking.Options{
+			Namespace: "temporal-redis", Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+		})
 		must(t, err)
 		t.Cleanup(func() { _ = m.Close(context.Background()) })
 		locks := compozy.NewLockManager[*compozy.Lock](m, compozy.LockOptions{})

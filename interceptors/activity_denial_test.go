@@ -67,7 +67,7 @@ func TestActivityLogsADenialThatTheProbeMisses(t *testing.T) {
 	t.Parallel()
 	registry := prometheus.NewRegistry()
 	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr()})
-	manager, err := locking.New(client, locking.Options{Logger: slog.New(slog.DiscardHandler), Registerer: registry})
+	manager, err := locking.New(client, locking.Options{Namespace: "temporal-redis", Logger: slog.New(slog.DiscardHandler), Registerer: registry})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package locking
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -15,7 +16,10 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
-const noQuarantine = -1
+const (
+	noQuarantine  = -1
+	testNamespace = "temporal-redis"
+)
 
 var (
 	noLog = slog.New(slog.DiscardHandler)
@@ -25,8 +29,9 @@ var (
 	aLock Option
 )
 
-// quiet returns opts with a new metrics registry and without a log.
+// quiet returns opts with a namespace and a new metrics registry, and without a log.
 func quiet(opts Options) Options {
+	opts.Namespace = cmp.Or(opts.Namespace, testNamespace)
 	opts.Registerer, opts.Logger = prometheus.NewRegistry(), noLog
 	return opts
 }

@@ -185,7 +185,7 @@ func TestManager_reports_leases_in_metrics(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, fake *fakeMasters, _ *Manager) {
 		registry := prometheus.NewRegistry()
 		open := func() *Manager {
-			m, err := newManager(fake, systemClock, Options{Registerer: registry, Logger: noLog})
+			m, err := newManager(fake, systemClock, Options{Namespace: testNamespace, Registerer: registry, Logger: noLog})
 			must(t, err)
 			closeLater(t, m)
 			return m

@@ -17,10 +17,10 @@ import (
 // DefaultWait is the default of Options.Wait.
 const DefaultWait = 10 * time.Second
 
-// Options configure a [Manager]. The zero value works.
+// Options configure a [Manager]. Only Namespace is required.
 type Options struct {
-	// Namespace is the prefix of every key. Managers share their locks only if they have the same one. REDIS_NAMESPACE is
-	// not read. Defaults to "temporal-redis", which is not the plugin's "temporal-redis:<Temporal namespace>".
+	// Namespace is the prefix of every key. Managers share their locks only if they have the same one. The plugin's workers
+	// use the value of REDIS_NAMESPACE, and by default "temporal-redis:<Temporal namespace>". It is required.
 	Namespace string
 	// TTL is how long Redis keeps a lock that its holder does not renew, in whole milliseconds
 	// and at least 1 s. Defaults to 30 s.
@@ -50,7 +50,6 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	o.Namespace = cmp.Or(o.Namespace, keys.DefaultNamespace)
 	o.TTL = cmp.Or(o.TTL, DefaultTTL)
 	o.RenewEvery = cmp.Or(o.RenewEvery, o.TTL/renewalsPerTTL)
 	o.Wait = cmp.Or(o.Wait, DefaultWait)
@@ -70,6 +69,10 @@ func (o Options) validate() error {
 	var errs []error
 	bad := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("%w: "+format, append([]any{ErrInvalidOptions}, args...)...))
+	}
+	if o.Namespace == "" {
+		bad(`Options.Namespace is empty; to share locks with the plugin's workers, use their key prefix: ` +
+			`"temporal-redis:default" for Temporal's namespace "default", or their REDIS_NAMESPACE. Plugin.Locks sets it for you`)
 	}
 	if _, err := keys.NewSpace(o.Namespace, ""); err != nil {
 		errs = append(errs, fmt.Errorf("%w: Options.Namespace: %w", ErrInvalidOptions, err))

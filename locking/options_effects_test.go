@@ -12,7 +12,7 @@ func TestHolder_names_the_process_in_the_list(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: miniredis.RunT(t).Addr(), ContextTimeoutEnabled: true})
 	defer client.Close()
-	m, err := New(client, Options{Holder: "billing-7", Registerer: prometheus.NewRegistry()})
+	m, err := New(client, Options{Namespace: testNamespace, Holder: "billing-7", Registerer: prometheus.NewRegistry()})
 	must(t, err)
 	defer m.Close(t.Context())
 	_, err = m.Acquire(t.Context(), "a")

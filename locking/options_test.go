@@ -25,6 +25,7 @@ func TestOptions_errors_name_the_field_and_the_remedy(t *testing.T) {
 		},
 		"many renewals":    {Options{RenewEvery: 1}, []string{"Options.RenewEvery is 1ns; use at least 10ms"}},
 		"negative wait":    {Options{Wait: -1}, []string{"Options.Wait"}},
+		"no namespace":     {Options{}, []string{"Options.Namespace is empty", `"temporal-redis:default"`, "REDIS_NAMESPACE"}},
 		"bad namespace":    {Options{Namespace: "a{b"}, []string{"Options.Namespace"}},
 		"long holder":      {Options{Holder: strings.Repeat("a", maxHolder+1)}, []string{"Options.Holder"}},
 		"binary holder":    {Options{Holder: "caf\xe9"}, []string{"Options.Holder"}},
@@ -47,8 +48,8 @@ func TestOptions_errors_name_the_field_and_the_remedy(t *testing.T) {
 func TestOptions_have_the_documented_defaults(t *testing.T) {
 	t.Parallel()
 	o := Options{}.withDefaults()
-	if o.TTL != 30*time.Second || o.RenewEvery != 10*time.Second || o.Wait != 10*time.Second || o.Namespace != "temporal-redis" {
-		t.Fatalf("got %+v; want a TTL of 30s, renewals and a wait of 10s, and the namespace temporal-redis", o)
+	if o.TTL != 30*time.Second || o.RenewEvery != 10*time.Second || o.Wait != 10*time.Second {
+		t.Fatalf("got %+v; want a TTL of 30s, and renewals and a wait of 10s", o)
 	}
 	if !strings.HasSuffix(o.Holder, fmt.Sprint("/", os.Getpid())) {
 		t.Errorf("got the holder %q; want the host name and the process id", o.Holder)
@@ -61,10 +62,13 @@ func TestOptions_have_the_documented_defaults(t *testing.T) {
 func TestNewQuorum_rejects_clients_that_cannot_form_a_majority(t *testing.T) {
 	t.Parallel()
 	a, b := dial(t, miniredis.RunT(t).Addr()), dial(t, miniredis.RunT(t).Addr())
+	ring := redis.NewRing(&redis.RingOptions{})
+	t.Cleanup(func() { _ = ring.Close() })
 	for want, clients := range map[string][]redis.UniversalClient{
 		"0 clients given":              nil,
 		"2 clients given":              {a, b},
 		"clients 1 and 3 are the same": {a, b, a},
+		"the client is a redis.Ring":   {ring},
 	} {
 		_, err := NewQuorum(clients, quiet(Options{}))
 		wantErr(t, err, ErrInvalidOptions)

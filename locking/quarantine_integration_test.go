@@ -20,7 +20,9 @@ func TestQuarantine_is_reported_to_waiters_the_log_and_operators(t *testing.T) {
 	t.Parallel()
 	s := startMasters(t, 3)
 	var log bytes.Buffer
-	m, err := NewQuorum(s.clients(t), Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), Registerer: prometheus.NewRegistry()})
+	m, err := NewQuorum(s.clients(t), Options{
+		Namespace: testNamespace, Logger: slog.New(slog.NewTextHandler(&log, nil)), Registerer: prometheus.NewRegistry(),
+	})
 	must(t, err)
 	closeLater(t, m)
 	inQuarantine := func(left time.Duration) bool { return left > 0 && left < 2*DefaultTTL }

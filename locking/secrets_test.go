@@ -58,6 +58,7 @@ func TestManager_keeps_names_out_of_traces_logs_and_errors(t *testing.T) {
 		fake   = newFake()
 	)
 	m, err := newManager(fake, systemClock, Options{
+		Namespace:      testNamespace,
 		Registerer:     prometheus.NewRegistry(),
 		Logger:         slog.New(slog.NewTextHandler(&output, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		TracerProvider: sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(spans)),
@@ -99,7 +100,9 @@ func TestManager_logs_the_owner_of_a_lost_lease(t *testing.T) {
 		{}:                                       `msg="lease lost" reason=`,
 	} {
 		var output bytes.Buffer
-		m, err := newManager(newFake(), systemClock, Options{Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.NewTextHandler(&output, nil))})
+		m, err := newManager(newFake(), systemClock, Options{
+			Namespace: testNamespace, Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.NewTextHandler(&output, nil)),
+		})
 		must(t, err)
 		acquire(t, m, "r", WithOwner(owner))
 		must(t, m.Close(t.Context()))

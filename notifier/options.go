@@ -177,6 +177,10 @@ func checkClient(caller string, client redis.UniversalClient, sharded bool) erro
 	if client == nil {
 		return fmt.Errorf("notifier: %w: %s needs a client", ErrInvalidOptions, caller)
 	}
+	if _, isRing := client.(*redis.Ring); isRing {
+		return fmt.Errorf("notifier: %w: the client given to %s is a redis.Ring, whose servers do not share events; "+
+			"use a Client or a ClusterClient", ErrInvalidOptions, caller)
+	}
 	if _, ok := client.(*redis.ClusterClient); sharded && !ok {
 		return fmt.Errorf("notifier: %w: Sharded needs a *redis.ClusterClient, not a %T; leave it false", ErrInvalidOptions, client)
 	}

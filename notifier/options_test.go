@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 func TestPublisherOptions_validate_names_every_wrong_field(t *testing.T) {
@@ -39,6 +41,11 @@ func TestNew_refuses_bad_options_without_network(t *testing.T) {
 	}
 	if _, err := NewSubscriber(nil, SubscriberOptions{}); !errors.Is(err, ErrInvalidOptions) {
 		t.Errorf("subscriber without client: got %v; want ErrInvalidOptions", err)
+	}
+	ring := redis.NewRing(&redis.RingOptions{})
+	t.Cleanup(func() { _ = ring.Close() })
+	if _, err := NewSubscriber(ring, SubscriberOptions{}); !errors.Is(err, ErrInvalidOptions) {
+		t.Errorf("subscriber with a Ring: got %v; want ErrInvalidOptions", err)
 	}
 	if _, err := NewPublisher(nil, PublisherOptions{LogLength: 1}); err == nil || !strings.Contains(err.Error(), "LogLength") {
 		t.Errorf("publisher: got %v; want LogLength named", err)

@@ -28,7 +28,9 @@ import (
 func locksOn(t *testing.T, server *miniredis.Miniredis) *locking.Manager {
 	t.Helper()
 	client := redis.NewClient(&redis.Options{Addr: server.Addr(), MaxRetries: -1})
-	m, err := locking.New(client, locking.Options{Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()})
+	m, err := locking.New(client, locking.Options{
+		Namespace: "temporal-redis", Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -217,7 +217,8 @@ func TestScaling_of_renewals(t *testing.T) {
 
 func newManager(t *testing.T, server *redistest.Server, renewEvery time.Duration) *locking.Manager {
 	manager, err := locking.New(server.Client(t), locking.Options{
-		TTL: time.Hour, RenewEvery: renewEvery, Wait: time.Hour, Logger: quiet, Registerer: prometheus.NewRegistry(),
+		Namespace: "temporal-redis", TTL: time.Hour, RenewEvery: renewEvery, Wait: time.Hour,
+		Logger: quiet, Registerer: prometheus.NewRegistry(),
 	})
 	must(t, err)
 	t.Cleanup(func() { _ = manager.Close(context.Background()) })

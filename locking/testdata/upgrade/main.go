@@ -20,7 +20,7 @@ func main() {
 	for _, addr := range os.Args[1:] {
 		clients = append(clients, redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1}))
 	}
-	m, err := locking.NewQuorum(clients, locking.Options{Quarantine: -1})
+	m, err := locking.NewQuorum(clients, locking.Options{Namespace: "temporal-redis", Quarantine: -1})
 	if err != nil {
 		panic(err)
 	}
