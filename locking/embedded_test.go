@@ -42,7 +42,7 @@ func newEmbeddedQuorum(t *testing.T, masters int) *embeddedQuorum {
 func (e *embeddedQuorum) newMaster(client redis.UniversalClient, opts Options) *master {
 	closed := newBackground()
 	closed.cancel()
-	m := newMaster(client, opts.Quarantine, noLog, closed)
+	m := newMaster(client, newQuarantine(opts.withDefaults(), 1), noLog, closed)
 	m.maxSilence = time.Minute // a master that is slow on a busy machine would lose its vote
 	return m
 }

@@ -28,7 +28,7 @@ type master struct {
 	waiting    *redisdial.PerServer // has separate connections for blocking waits; nil if waiters have to poll
 	pollers    chan struct{}        // a semaphore for the waiters that poll at short intervals; see maxQuickPollers
 	renewer    *renewer
-	quarantine time.Duration // see Options.Quarantine; 0: none
+	quarantine *quarantine
 	maxSilence time.Duration // silentAfter, except in tests
 	log        *slog.Logger
 	leftovers  leftovers
@@ -44,7 +44,7 @@ type master struct {
 	restarts  sync.Map                // the ids of the processes that logRestart has logged
 }
 
-func newMaster(client redis.UniversalClient, quarantine time.Duration, log *slog.Logger, b *background) *master {
+func newMaster(client redis.UniversalClient, quarantine *quarantine, log *slog.Logger, b *background) *master {
 	waiting := redisdial.NewPerServer(client, func(server *redis.Client) redis.UniversalClient {
 		return waitingClient(client, server, waitingConnLifetime)
 	})
@@ -108,7 +108,7 @@ func (m *master) respondingProcess(ctx context.Context, key string) (*process, e
 	if err != nil {
 		return nil, err
 	}
-	p, err := queryProcess(ctx, server)
+	p, err := m.queryProcess(ctx, server)
 	if err != nil {
 		return nil, err
 	}
@@ -118,17 +118,28 @@ func (m *master) respondingProcess(ctx context.Context, key string) (*process, e
 	return p, nil
 }
 
-// grantsIn returns how much of the quarantine of the Redis process p remains at the given time, or 0 if none does.
-func (m *master) grantsIn(p *process, at time.Time) time.Duration {
-	if m.quarantine == 0 || p.started.IsZero() {
-		return 0
+// queryProcess queries one of the master's servers for its process, and sets the quarantine of that process.
+func (m *master) queryProcess(ctx context.Context, server redis.UniversalClient) (*process, error) {
+	p, err := queryProcess(ctx, server)
+	if err == nil {
+		m.quarantine.impose(addrOf(server), p)
 	}
-	return max(m.quarantine-at.Sub(p.started), 0)
+	return p, err
+}
+
+// needsUptimeOfRefusal reports whether the uptime has to be read after a refusal. With a single master, that is needed
+// only to get to know its process, and during a quarantine, in which the stored lock may be another waiter's failed request.
+func (m *master) needsUptimeOfRefusal(sent time.Time) bool {
+	if m.quarantine.isOff() {
+		return false
+	}
+	last := m.process.Load()
+	return m.quarantine.afterAnyStart > 0 || last == nil || last.grantsIn(sent) > 0
 }
 
 // logRestart logs a warning if the Redis process p is in quarantine after a restart. It warns once for each process.
 func (m *master) logRestart(p *process) {
-	left := m.grantsIn(p, time.Now())
+	left := p.grantsIn(time.Now())
 	if left == 0 {
 		return
 	}

@@ -19,7 +19,7 @@ func TestWaits_and_renewals_reach_a_Cluster_whose_nodes_were_replaced(t *testing
 	node := mini.Start(t)
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{node.Addr()}, NewClient: redisdial.NewClient})
 	t.Cleanup(func() { _ = client.Close() })
-	m := newMaster(client, 0, nil, &background{closing: t.Context()})
+	m := newMaster(client, newQuarantine(Options{Quarantine: noQuarantine}, 1), nil, &background{closing: t.Context()})
 	for range 2 { // before and after the first use
 		node = mini.ReplaceNode(t, node, client)
 		_, err := node.ZAdd("ns:{r}:queue", 0, wakeUpMember(noPermit))
@@ -51,7 +51,7 @@ func TestWaits_and_renewals_dial_through_the_hooks_of_a_Clusters_nodes(t *testin
 		},
 	})
 	t.Cleanup(func() { _ = client.Close() })
-	m := newMaster(client, 0, nil, &background{closing: t.Context()})
+	m := newMaster(client, newQuarantine(Options{Quarantine: noQuarantine}, 1), nil, &background{closing: t.Context()})
 	for _, clients := range []*redisdial.PerServer{m.waiting, m.renewer.spare} {
 		server, err := clients.For(t.Context(), "key")
 		must(t, err)

@@ -95,7 +95,7 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 	}
 	if refused != nil {
 		l.granted = nil
-		if l.quarantine == 0 { // without a quarantine, there is no need to read the master's uptime
+		if !l.needsUptimeOfRefusal(sent) {
 			return refused
 		}
 	}
@@ -104,7 +104,7 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 	if err != nil {
 		return wrap("locking: read the uptime", err)
 	}
-	grantsIn := l.grantsIn(by, sent)
+	grantsIn := by.grantsIn(sent)
 	if refused != nil {
 		refused.grantsIn = grantsIn
 		return refused

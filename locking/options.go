@@ -33,8 +33,8 @@ type Options struct {
 	Wait time.Duration
 	// Quarantine is how long a restarted master grants no locks, because it may have lost leases. Set it to at
 	// least the longest TTL that any process uses. A negative value disables it, and a restart can then lead to two
-	// holders. Defaults to TTL with several masters. With one master it defaults to none, because no lock could be
-	// acquired for that long after each restart.
+	// holders. Defaults to TTL with several masters. With one master, the default applies only if the Manager has used it
+	// before the restart, and if it has no append-only file. It is RenewEvery plus 3 s, by when the holders have noticed.
 	Quarantine time.Duration
 	// Holder names this process in Manager.List: up to 256 bytes, no secrets. Defaults to the host name and the
 	// process id.
@@ -95,7 +95,7 @@ func (o Options) validate() error {
 	return errors.Join(errs...)
 }
 
-// quarantine returns the effective Options.Quarantine for the given number of masters, or 0 if there is no quarantine.
+// quarantine returns the quarantine after each start of one of so many masters, or 0 if there is none.
 func (o Options) quarantine(masters int) time.Duration {
 	if o.Quarantine == 0 && masters > 1 {
 		return o.TTL

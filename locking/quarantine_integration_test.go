@@ -4,6 +4,7 @@ package locking
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 func TestQuarantine_is_reported_to_waiters_the_log_and_operators(t *testing.T) {
@@ -71,4 +73,63 @@ func TestQuarantine_does_not_count_as_contention(t *testing.T) {
 		t.Errorf("counted contention %d times, %v outcomes as contended and %v as unavailable; want 0, 0, 2",
 			m.contentions(), contended, unavailable)
 	}
+}
+
+func TestSingle_master_is_in_quarantine_only_after_a_seen_restart_without_persistence(t *testing.T) {
+	t.Parallel()
+	granted := func(t *testing.T, m *Manager) { release(t, acquire(t, m, "other")) }
+	refused := func(t *testing.T, m *Manager) {
+		_, err := m.Acquire(t.Context(), "r", noWait)
+		wantErr(t, err, ErrNotAcquired)
+	}
+	for name, test := range map[string]struct {
+		server     []redistest.Option
+		quarantine time.Duration
+		before     func(*testing.T, *Manager)
+		want       error
+	}{
+		"the process had a lock":   {before: granted, want: ErrNotAcquired},
+		"the process was refused":  {before: refused, want: ErrNotAcquired},
+		"the process is new":       {before: func(*testing.T, *Manager) {}},
+		"Redis has persistence":    {before: granted, server: []redistest.Option{redistest.WithPersistence()}},
+		"the quarantine is absent": {before: granted, quarantine: noQuarantine},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startMasters(t, 1, test.server...)
+			acquire(t, s.open(t, longLeases), "r")
+			opts := longLeases
+			opts.Quarantine = test.quarantine
+			m := s.open(t, opts)
+			test.before(t, m)
+			s[0].Kill()
+			s[0].MustRestart(t)
+
+			for range 2 { // the second connection finds the same process
+				runCommand(t, s[0], "client", "kill", "type", "normal")
+				err := ErrUnavailable
+				for errors.Is(err, ErrUnavailable) { // the request took a broken connection
+					err = <-acquireAsync(t.Context(), m, "free", noWait)
+				}
+				wantErr(t, err, test.want)
+			}
+		})
+	}
+}
+
+func TestSingle_master_grants_the_next_lock_after_the_former_holder_has_noticed_the_restart(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	opts := Options{TTL: time.Minute, RenewEvery: 500 * time.Millisecond, Wait: testTimeout}
+	former, m := acquire(t, s.open(t, opts), "r"), s.open(t, opts)
+	firstWaiting(t, m)
+	s[0].Kill()
+	s[0].MustRestart(t)
+
+	err := ErrUnavailable
+	for errors.Is(err, ErrUnavailable) { // the request took a broken connection
+		_, err = m.Acquire(t.Context(), "r")
+	}
+	must(t, err)
+	wantErr(t, former.Err(), ErrLost)
 }

@@ -288,13 +288,13 @@ func (q *quorum) grantsIn(ctx context.Context) ([]time.Duration, error) {
 	var mu sync.Mutex // the servers of a Cluster respond concurrently
 	left := make([]time.Duration, len(q.masters))
 	err := q.visitServers(ctx, "locking: read the uptime", func(ctx context.Context, i int, server redis.UniversalClient) error {
-		p, err := queryProcess(ctx, server)
+		p, err := q.masters[i].queryProcess(ctx, server)
 		if err != nil {
 			return err
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		left[i] = max(left[i], q.masters[i].grantsIn(p, time.Now()))
+		left[i] = max(left[i], p.grantsIn(time.Now()))
 		return nil
 	})
 	if err != nil {

@@ -61,3 +61,23 @@ func TestLockQuarantine_and_MaxMemory_apply_to_a_real_server(t *testing.T) {
 		return master != nil && master.Last().Limit == o.Redis.MaxMemory
 	})
 }
+
+func TestWorker_that_has_taken_no_lock_yet_notices_a_restart_without_persistence(t *testing.T) {
+	t.Parallel()
+	server := redistest.Start(t)
+	o := optionsFor(server.Addr())
+	o.LockTTL = time.Hour
+	plugin := newPlugin(t, o)
+	startWorker(t, plugin)
+	server.Kill()
+	server.MustRestart(t)
+
+	var left []time.Duration
+	testinfra.Eventually(t, "Redis responds", func() bool {
+		left, _ = opened(t, plugin.Locks).GrantsIn(t.Context())
+		return left != nil
+	})
+	if left[0] == 0 {
+		t.Error("the master grants locks immediately; want a quarantine")
+	}
+}
