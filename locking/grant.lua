@@ -3,7 +3,8 @@
 --
 -- KEYS[1]   the lock, or the requested permit
 -- KEYS[2]   its fencing token counter
--- KEYS[3]   the copy of its last grant
+-- KEYS[3]   the copy of its last grant, followed by the fencing token that this master first issued for it. With ':' and a
+--           lock token, it names the key that marks that token as revoked (revoke.lua)
 -- ARGV[1]   the value that the request has tried to store
 -- ARGV[2]   the proposed fencing token
 -- ARGV[3]   the TTL of the copy, and of a counter that is not ahead of the clock, in seconds
@@ -22,11 +23,16 @@
 -- ARGV[11]  the key of the shared search, or '' to search alone. It is not among KEYS, so that the script also runs
 --           where an ACL denies that key
 --
--- Reply: {'granted', fencing token, the lock that was granted before, other taken permits if they were counted...}
+-- Reply: {'granted', fencing token, the copy before this grant, other taken permits if they were counted...}
 --    or: {'refused', the lock of the oldest holder, legacyAt, free permits...}
 -- legacyAt is the latest "at" among the holders with a version before 0.9.0, or '0'.
 local lock, counter, copy = KEYS[1], KEYS[2], KEYS[3]
 local wanted, proposedFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
+local token = string.sub(wanted, 1, 22)
+
+local function startsWith(value, prefix)
+	return value and string.sub(value, 1, #prefix) == prefix
+end
 
 -- A fencing token is at least the clock in microseconds, so it increases even if the counter is lost. The caller
 -- proposes its estimate of the clock, so that all masters issue the same token. It may lag by at most 0.1 s.
@@ -55,7 +61,11 @@ local function grant()
 		fence = redis.call('ZINCRBY', counter, '1', 'm')
 	end
 	redis.call('EXPIRE', counter, counterTTL(tonumber(fence), time))
-	return {'granted', fence, redis.call('SET', copy, wanted, 'EX', historyTTL, 'GET') or ''}
+	local previous = redis.call('SET', copy, wanted .. fence, 'EX', historyTTL, 'GET')
+	if startsWith(previous, wanted) then -- a repeated request, with no other grant in between
+		redis.call('SET', copy, previous, 'KEEPTTL')
+	end
+	return {'granted', fence, previous or ''}
 end
 
 -- Returns the "at" of a lock as text, or nil, and whether its holder has a version before 0.9.0.
@@ -65,6 +75,10 @@ local function grantTime(value)
 end
 
 local found = redis.call('GET', lock)
+if found == wanted and type(redis.pcall('GET', copy .. ':' .. token)) == 'string' then -- fails while a Cluster moves the slot
+	redis.call('DEL', lock) -- the request has arrived after its own release, or after ForceRelease
+	return {'refused', '', '0'}
+end
 if #KEYS == 3 then -- a lock, or one specific permit
 	if found == wanted then
 		return grant()
@@ -85,6 +99,10 @@ local reservedPlaces, reservedBy = string.match(redis.call('GET', reservation) o
 local reserved = woken and 0 or tonumber(reservedPlaces)
 local mayReserve = waiter ~= '' and (reservedBy == '' or reservedBy == waiter)
 
+-- A request can arrive after its own retry was granted. It must not delete that permit, whose lease may be valid. If the
+-- caller still waits for the reply, it learns from the count below whether a lowered limit is full.
+local wasGranted = found == wanted and startsWith(redis.call('GET', copy), token)
+
 -- Waiters share a search that has read many permits, so that its cost does not grow with their number. A shared search
 -- can only cause a refusal, never a grant. It is stored as
 -- '<time in ms> <1 if a lowered limit is full> <legacyAt> <free permits with commas> <lock of the oldest holder>'.
@@ -102,7 +120,7 @@ end
 
 -- After a limit was lowered, permits above it may still be held. They count as well. A request that is refused anyway
 -- relies on the shared search.
-local full, taken = shared and shared.isFull, {}
+local full, taken = shared and shared.isFull and not wasGranted, {}
 if highest > places and not full and (found == wanted or not shared) then
 	for other = 1, highest do
 		local value = redis.pcall('GET', prefix .. other) -- a failure counts as taken
@@ -116,7 +134,7 @@ if highest > places and not full and (found == wanted or not shared) then
 	full = #taken == places
 end
 
-if found == wanted and place > reserved and not full then
+if wasGranted or (found == wanted and place > reserved and not full) then
 	redis.call('ZREM', queue, ARGV[5]) -- the wake-up of the last release
 	if mayReserve then
 		redis.call('DEL', reservation)

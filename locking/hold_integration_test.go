@@ -305,8 +305,9 @@ func TestHoldIsNotRestoredOverANewerOne(t *testing.T) {
 	next := hold.Claim{Name: "r", ID: "next"}
 	g := keep(t, m, next)
 
-	keys := []string{m.space.Hold("r", aClaim.ID), m.space.Lock("r")}
-	must(t, holdScript.Run(t.Context(), control, keys, "restore", holdTTL.Milliseconds(), old.Token, oldValue, old.Fence).Err())
+	l := m.holds().(holds).lockOf(aClaim, old)
+	_, err := l.run(t.Context(), 0, "restore", oldValue, old.Fence, l.grantKey, 1)
+	must(t, err)
 	must(t, checkHold(t.Context(), m, next, g))
 }
 

@@ -6,7 +6,7 @@ import "github.com/compozy/temporal-redis/internal/keys"
 type lockKeys struct {
 	lock    string // string: a token and a holder; expires after the TTL
 	fence   string // sorted set: the fencing token counter
-	grant   string // string: a copy of the most recently granted lock, for Lease.Follows
+	grant   string // string: a copy of the most recently granted lock, and the fencing token that was issued for it
 	queue   string // sorted set: wake-ups that no waiter has taken yet; one for all permits of a limit
 	waiters string // string: the waiter lists; one key for all permits of a limit
 

@@ -78,6 +78,9 @@ type search struct {
 	sharedKey string // if not empty, share the search with other waiters under this key
 }
 
+// isLowered reports whether permits above the limit may still be held.
+func (s search) isLowered() bool { return s.highest > s.permits }
+
 // waiter describes the Acquire call at the head of a local queue while that call waits for a release.
 type waiter struct {
 	target

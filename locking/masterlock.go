@@ -4,8 +4,6 @@ import (
 	"context"
 	_ "embed"
 	"errors"
-	"fmt"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,12 +21,12 @@ type masterLock struct {
 	token string
 	vote  atomic.Pointer[vote] // the master's last grant of this lock; nil if there was none
 
-	mu         sync.Mutex // held during each request, so that a release cannot overtake the request for the lock
-	scripts    scripter
-	granted    *redislock.Lock // sends its commands through the scripts field; nil unless replies show that the master has the lock
-	unanswered bool            // the last request for the lock got no reply, so the master may have it
-	ended      bool            // a release has started, so no request for the lock may follow
-	freed      bool            // a release has succeeded, or got no reply
+	mu            sync.Mutex // held during each request, so that a release cannot overtake the request for the lock
+	scripts       scripter
+	granted       *redislock.Lock // sends its commands through the scripts field; nil unless replies show that the master has the lock
+	mayArriveLate bool            // a request for the lock got no reply, so the master may have granted it, or may still do so
+	ended         bool            // a release has started, so no request for the lock may follow
+	freed         bool            // a release has succeeded, or got no reply
 }
 
 func (l *masterLock) isGranted() bool {
@@ -42,6 +40,13 @@ func (l *masterLock) stopRequests() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended = true
+}
+
+// noteReplaced records that a hold has replaced the lock on the master.
+func (l *masterLock) noteReplaced() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.granted = nil
 }
 
 // noteLoss records that the master no longer has the lock.
@@ -65,14 +70,6 @@ type grantRequest struct {
 	ttl    time.Duration
 	fence  uint64 // the proposed fencing token; see proposeFence
 	search search
-}
-
-// vote is what a master reports about its last grant of a lock.
-type vote struct {
-	fence    uint64
-	previous string   // the lock that was granted before, "" if unknown
-	taken    []int    // the other permits that are taken, if the request counted them
-	process  *process // the Redis process that granted the lock
 }
 
 // obtain requests the lock, or requests it again with the same token. It returns a *refusal if someone else holds
@@ -109,7 +106,10 @@ func (l *masterLock) obtain(ctx context.Context, req grantRequest) error {
 		refused.grantsIn = grantsIn
 		return refused
 	}
-	granted.process = by
+	granted.process, granted.sent = by, sent
+	if last := l.vote.Load(); last != nil && granted.isNextAfter(last, l.token+req.text, last.fence) {
+		granted.previous = last.previous // the request was only repeated
+	}
 	l.vote.Store(granted)
 	if grantsIn > 0 {
 		return &refusal{grantsIn: grantsIn}
@@ -145,43 +145,12 @@ func (l *masterLock) take(ctx context.Context, req grantRequest, behind func(red
 	l.scripts = l.newScripter(behind)
 	options := &redislock.Options{Token: l.token, Metadata: req.text}
 	granted, err := redislock.New(&l.scripts).Obtain(ctx, l.keys.lock, req.ttl, options)
+	l.mayArriveLate = l.mayArriveLate || l.scripts.mayArriveLate
 	if err != nil && !errors.Is(err, redislock.ErrNotObtained) {
-		if rediserr.MayHaveRun(err) {
-			l.unanswered = true
-		}
 		return err
 	}
 	l.granted = granted
-	l.unanswered = false
 	return nil
-}
-
-// parseGrant returns the vote or the refusal in a reply of grant.lua.
-func parseGrant(reply []string) (*vote, *refusal, error) {
-	switch {
-	case len(reply) >= 3 && reply[0] == "granted":
-		fence, errFence := strconv.ParseFloat(reply[1], 64)
-		taken, errTaken := parsePermits(reply[3:])
-		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2], taken: taken}, nil, errors.Join(errFence, errTaken)
-	case len(reply) >= 3 && reply[0] == "refused":
-		legacyAt, _ := strconv.ParseInt(reply[2], 10, 64) // only a hint, so an error does not matter
-		free, err := parsePermits(reply[3:])
-		refused := &refusal{free: free, legacyAt: legacyAt}
-		refused.token, refused.holder = parseLock(reply[1])
-		return nil, refused, err
-	}
-	return nil, nil, fmt.Errorf("unexpected reply with %d elements", len(reply))
-}
-
-func parsePermits(texts []string) (permits []int, _ error) {
-	for _, text := range texts {
-		permit, err := strconv.Atoi(text)
-		if err != nil {
-			return nil, err
-		}
-		permits = append(permits, permit)
-	}
-	return permits, nil
 }
 
 // renew sets a new TTL. It returns errGone if the master does not have the lock.
@@ -240,15 +209,7 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended = true
-	if l.granted == nil && l.unanswered {
-		// The master may have granted the lock, even long after the request timed out. redislock can release only a
-		// lock that it has obtained, so obtain the lock again first. That succeeds if the master already has the same
-		// token.
-		if err := l.take(ctx, grantRequest{ttl: MinTTL}, nothingBehind); err != nil {
-			return wrap("locking: release", err)
-		}
-	}
-	if l.granted == nil {
+	if l.granted == nil && !l.mayArriveLate {
 		return errGone
 	}
 
@@ -257,15 +218,25 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 	if wake {
 		l.scripts.behind = func(pipe redis.Pipeliner) { addWakeUp(ctx, pipe, l.keys.queue, l.keys.permit) }
 	}
-	err := l.granted.Release(ctx)
-	switch {
-	case errors.Is(err, redislock.ErrLockNotHeld) && l.freed: // an earlier release has deleted it
-		return nil
-	case errors.Is(err, redislock.ErrLockNotHeld):
-		l.noteLoss()
-		return errGone
-	case err == nil, rediserr.MayHaveRun(err):
-		l.freed = true
+	deleted, err := l.delete(ctx)
+	l.freed = l.freed || deleted || rediserr.MayHaveRun(err)
+	if err != nil || l.freed {
+		return wrap("locking: release", err)
 	}
-	return wrap("locking: release", err)
+	if l.granted != nil {
+		l.noteLoss()
+	}
+	return errGone
+}
+
+// delete deletes the lock, and reports whether the master had it.
+func (l *masterLock) delete(ctx context.Context) (deleted bool, _ error) {
+	if l.mayArriveLate {
+		return revoke(ctx, &l.scripts, l.keys, l.token)
+	}
+	err := l.granted.Release(ctx)
+	if errors.Is(err, redislock.ErrLockNotHeld) {
+		return false, nil
+	}
+	return err == nil, err
 }

@@ -260,16 +260,22 @@ func (q *quorum) latestClock() (latest uint64) {
 	return latest
 }
 
-//go:embed delete.lua
-var deleteSource string
+//go:embed revoke.lua
+var revokeSource string
 
-var deleteByToken = redis.NewScript(deleteSource)
+var revokeScript = redis.NewScript(revokeSource)
+
+// revoke deletes the lock of a token on one master, and keeps late requests from storing it again. It reports whether the
+// master had the lock. It sends the script's source, because the caller may be gone before a slow master could ask for it.
+func revoke(ctx context.Context, master redis.Scripter, k *lockKeys, token string) (deleted bool, _ error) {
+	return revokeScript.Eval(ctx, master, []string{k.lock}, token, keys.Revoked(k.grant, token), revokedTTL.Milliseconds()).Bool()
+}
 
 func (q *quorum) forceRelease(ctx context.Context, k lockKeys, token string) error {
 	var deleted atomic.Bool
 	err := q.visitMasters("locking: force release", func(i int) error {
-		n, err := deleteByToken.Run(ctx, q.masters[i].client, []string{k.lock}, token).Int()
-		if n > 0 {
+		hadLock, err := revoke(ctx, q.masters[i].client, &k, token)
+		if hadLock {
 			deleted.Store(true)
 		}
 		return err

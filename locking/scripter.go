@@ -15,6 +15,8 @@ type scripter struct {
 	master  *master
 	behind  func(redis.Pipeliner) // adds the extra commands to the pipeline; may be nil
 	noRetry bool                  // go-redis must not retry the request
+
+	mayArriveLate bool // set if a copy of the request got no reply, even if a retry by go-redis got one
 }
 
 // nothingBehind makes a scripter send the script alone, without a pipeline.
@@ -45,11 +47,7 @@ func scriptCommand(ctx context.Context, name, script string, keys []string, args
 
 // send sends the script, and returns it with its reply or its error.
 func (s *scripter) send(ctx context.Context, cmd *redis.Cmd) *redis.Cmd {
-	var script redis.Cmder = cmd
-	if s.noRetry {
-		script = once{cmd}
-	}
-
+	script := &watchedCmd{Cmd: cmd, scripter: s}
 	s.master.noteRequest()
 	if s.behind == nil {
 		_ = s.Process(ctx, script) // cmd has the error
@@ -62,11 +60,25 @@ func (s *scripter) send(ctx context.Context, cmd *redis.Cmd) *redis.Cmd {
 	if cmd.Err() == nil || rediserr.IsReply(cmd.Err()) {
 		s.master.noteReply()
 	}
+	script.noteMissingReply()
 	return cmd
 }
 
-// once is a command that go-redis does not retry, alone or as part of a pipeline.
-type once struct{ *redis.Cmd }
+// watchedCmd is the command of a scripter. go-redis calls its method NoRetry before it retries the command, alone or as part
+// of a pipeline. That is the only moment at which the error of the failed try is visible.
+type watchedCmd struct {
+	*redis.Cmd
+	scripter *scripter
+}
 
 // NoRetry implements redis.Cmder.
-func (once) NoRetry() bool { return true }
+func (c *watchedCmd) NoRetry() bool {
+	c.noteMissingReply()
+	return c.scripter.noRetry
+}
+
+func (c *watchedCmd) noteMissingReply() {
+	if rediserr.MayHaveRun(c.Err()) {
+		c.scripter.mayArriveLate = true
+	}
+}

@@ -20,6 +20,10 @@ const (
 // renewal. So Lease.Follows can tell after an outage of this length whether anybody else held the lock.
 const historyTTL = time.Hour
 
+// revokedTTL is how long a master rejects the late requests of a revoked lock token. A request that is even later holds the
+// lock until its TTL is over.
+const revokedTTL = 5 * time.Minute
+
 // holdTTL is how long a master keeps a hold after its grant or its last check. It only removes holds that nobody
 // wants any more: a waiter frees the hold of a closed workflow much sooner.
 const holdTTL = 90 * 24 * time.Hour
