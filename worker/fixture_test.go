@@ -143,7 +143,7 @@ func closedAddress(t *testing.T) string {
 // serveInfo returns the address of a server that responds to INFO with this text.
 func serveInfo(t *testing.T, info string) string {
 	t.Helper()
-	return mini.Says(t, "127.0.0.1:0", info)
+	return mini.Says(t, "127.0.0.1:0", "# Server\r\n"+info)
 }
 
 // get sends a request to the plugin's handler.

@@ -4,92 +4,199 @@ package lossy
 
 import (
 	"context"
-	"sync"
+	"errors"
+	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/locking"
+	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// exclusion checks that a lock or limit never has too many holders, that fencing tokens rise, and that no lease is
-// lost or left behind.
-type exclusion struct{ masters, permits int }
+const renewEvery = 20 * time.Millisecond
+
+// exclusion checks the promises of package locking for a lock or limit; see resource. It also checks that no lease is lost
+// while the masters can be reached, and that none is left behind.
+type exclusion struct {
+	masters   int
+	resources int  // how many locks or limits the processes use concurrently
+	steps     int  // of each process on each resource
+	permits   int  // 0 for a lock
+	isLowered bool // a permit above the limit is held all the time
+	isHold    bool // each lease becomes a hold
+	isHasty   bool // nobody waits for a release, and holders release immediately
+	isCutOff  bool // leases are short, and one process loses the masters while it has one
+}
 
 func (e exclusion) run(t *trial) {
 	var addrs []string
 	for range e.masters {
 		addrs = append(addrs, t.startRedis())
 	}
-	var options []locking.Option
-	if e.permits > 1 {
-		options = append(options, locking.WithPlaces(e.permits))
+	operator := e.openProcess(t, addrs)
+	// A late request can be revoked only by a master that knows the scripts.
+	warmUp, err := operator.Acquire(t.Context(), "warm-up", locking.WithTTL(time.Hour))
+	must(t, err)
+	must(t, warmUp.Release(t.Context()))
+	var processes []*process
+	for i := range max(e.permits, 1) + 3 {
+		processes = append(processes, e.openProcess(t, addrs))
+		processes[i].waits = i%2 == 0
 	}
-	r := &resource{trial: t, permits: e.permits, fences: make(map[int]uint64)}
-	for range e.permits + 3 {
-		locks := openLocks(t, addrs)
-		t.addClient(30, func() {
-			if lease, err := locks.Acquire(t.Context(), "r", options...); err == nil {
-				r.use(lease)
-				_ = lease.Release(t.Context()) // after an error, the manager retries in the background
+
+	var grants atomic.Int64
+	var aboveLimit []*locking.Lease
+	for i := range e.resources {
+		r := &resource{trial: t, name: fmt.Sprint("r", i), capacity: max(e.permits, 1), grants: &grants, last: make(map[int]holder)}
+		var options []locking.Option
+		switch {
+		case e.isLowered:
+			options = append(options, locking.WithPlaces(e.permits), locking.WithHighestPlace(e.permits+1))
+			aboveLimit = append(aboveLimit, acquireHighest(t, operator, r.name, e.permits+1))
+			r.enter(aboveLimit[i])
+		case e.permits > 0:
+			options = append(options, locking.WithPlaces(e.permits))
+		case e.isHasty: // counters that are ahead of the clock differ much more often between the masters
+			must(t, operator.Raise(t.Context(), r.name, uint64(time.Now().Add(30*time.Minute).UnixMicro())))
+		}
+		for _, p := range processes {
+			c := &contender{resource: r, process: p, isHasty: e.isHasty, options: options}
+			step := c.useLease
+			if e.isHold {
+				step = c.useHold
 			}
-		})
+			if e.isCutOff && p == processes[0] {
+				step = c.useUntilExpiry
+			}
+			t.addClient(e.steps, step)
+		}
 	}
 	t.run()
-	t.wantSome("grants", r.grants)
+	t.wantSome("grants", grants.Load())
 
-	locks := openLocks(t, addrs)
+	for _, lease := range aboveLimit {
+		_ = lease.Release(t.Context()) // after an error, the manager retries in the background
+	}
+	var held []locking.Held
 	testinfra.Eventually(t, "no lease is left", func() bool {
-		held, err := locks.List(t.Context())
+		var err error
+		held, err = operator.List(t.Context())
 		return err == nil && len(held) == 0
-	})
+	}, func() string { return fmt.Sprintf("%+v", held) })
 }
 
-// openLocks returns a manager whose leases outlast the test, so that a leak shows.
-func openLocks(t *trial, addrs []string) *locking.Manager {
+// process is a lock manager with connections of its own.
+type process struct {
+	*locking.Manager
+	waits bool                // for a release; the other processes try to overtake it
+	links []*faultproxy.Proxy // to each master, if the process can be cut off
+}
+
+func (p *process) hasShortLeases() bool { return p.links != nil }
+
+// openProcess returns a process whose leases outlast the test, so that a leak shows, unless they are meant to expire.
+func (e exclusion) openProcess(t *trial, addrs []string) *process {
+	p := new(process)
+	retries := -1 // as in the plugin
+	if t.oneIn(3) {
+		retries = 1 // as with a program's own client
+	}
 	var masters []redis.UniversalClient
 	for _, addr := range addrs {
-		masters = append(masters, t.connect(addr))
+		if e.isCutOff {
+			link := faultproxy.Start(t, addr)
+			p.links, addr = append(p.links, link), link.Addr()
+		}
+		masters = append(masters, t.connectWith(redisstate.Options{URL: "redis://" + addr, MaxRetries: retries}))
 	}
-	locks, err := locking.NewQuorum(masters, locking.Options{
-		TTL: time.Hour, RenewEvery: locking.MinRenewEvery, Wait: 100 * time.Millisecond, Quarantine: -1,
-	})
+	options := locking.Options{
+		Namespace: "lossy", TTL: time.Hour, RenewEvery: renewEvery, Wait: 100 * time.Millisecond, Quarantine: -1,
+	}
+	if e.isCutOff {
+		options.TTL = locking.MinTTL
+	}
+	var err error
+	p.Manager, err = locking.NewQuorum(masters, options)
 	must(t, err)
-	t.Cleanup(func() { _ = locks.Close(context.Background()) })
-	return locks
+	t.Cleanup(func() { _ = p.Close(context.Background()) })
+	return p
 }
 
-// resource is what the lock or limit protects.
-type resource struct {
-	*trial
-	permits int
-	holders atomic.Int64
-
-	mu     sync.Mutex
-	fences map[int]uint64 // the last fencing token of each permit
-	grants int64
-}
-
-func (r *resource) use(lease *locking.Lease) {
-	if n := r.holders.Add(1); n > int64(r.permits) {
-		r.Errorf("got %d holders; want at most %d", n, r.permits)
-	}
-	defer r.holders.Add(-1)
-	r.checkFence(lease)
-	r.pauseUpTo(2 * locking.MinRenewEvery)
-	if err := lease.Err(); err != nil {
-		r.Errorf("a lease was lost: %v", err)
+// acquireHighest acquires the highest permit of a limit.
+func acquireHighest(t *trial, p *process, name string, permits int) *locking.Lease {
+	for {
+		lease, err := p.Acquire(t.Context(), name, locking.WithPlaces(permits))
+		must(t, err)
+		if lease.Place() == permits {
+			return lease
+		}
+		must(t, lease.Release(t.Context()))
 	}
 }
 
-func (r *resource) checkFence(lease *locking.Lease) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if last := r.fences[lease.Place()]; lease.Fence() <= last {
-		r.Errorf("got the fencing token %d after %d", lease.Fence(), last)
+// contender is one process that uses one resource again and again.
+type contender struct {
+	*resource
+	process *process
+	isHasty bool
+	options []locking.Option
+
+	lost       *locking.Lease // the last lease, if it has ended without a release
+	hasExpired bool
+	claims     int
+}
+
+// useLease acquires a lease, and releases it or lets its deadline pass.
+func (c *contender) useLease() {
+	options := slices.Clone(c.options)
+	hasDeadline := !c.isHasty && c.oneIn(8)
+	if hasDeadline {
+		options = append(options, locking.WithDeadline(time.Now().Add(30*time.Millisecond)))
 	}
-	r.fences[lease.Place()] = lease.Fence()
-	r.grants++
+	if c.isHasty || !c.process.waits {
+		options = append(options, locking.WithWait(0))
+	}
+	lease, err := c.process.Acquire(c.Context(), c.name, options...)
+	if err != nil {
+		return
+	}
+	predecessor := c.enter(lease)
+	if lease.Follows(c.lost) && lease.Err() == nil && predecessor != nil && predecessor.Fence() > c.lost.Fence() {
+		c.Errorf("%s: the lease with the token %d follows %d, although %d came in between", c.name, lease.Fence(), c.lost.Fence(), predecessor.Fence())
+	}
+	c.lost = nil
+	if hasDeadline {
+		<-lease.Context().Done()
+		c.lost = lease
+		return
+	}
+
+	if !c.isHasty {
+		c.pauseUpTo(4 * renewEvery)
+	}
+	if err := lease.Release(c.Context()); errors.Is(err, locking.ErrNotHeld) && !c.process.hasShortLeases() {
+		c.Errorf("%s: a lease was lost: %v", c.name, err)
+	}
+}
+
+// useUntilExpiry acquires one lease, and cuts its process off until the lease has expired.
+func (c *contender) useUntilExpiry() {
+	if c.hasExpired {
+		return
+	}
+	lease, err := c.process.Acquire(c.Context(), c.name)
+	if err != nil {
+		return
+	}
+	c.enter(lease)
+	for _, link := range c.process.links {
+		link.ResetCommands()
+	}
+	<-lease.Context().Done()
+	c.hasExpired = true
 }

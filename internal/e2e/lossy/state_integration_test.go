@@ -79,6 +79,7 @@ func (r *row) read(cache *redisstate.Cache[int64]) {
 // incrementsCountOnce checks that a confirmed increment counts once, one with ErrOutcomeUnknown at most once, and one
 // with another error never.
 func incrementsCountOnce(t *trial) {
+	t.network = t.network.withoutRepeats() // Counters never send an increment twice, and neither does TCP
 	counters, err := redisstate.NewCounters(t.connect(t.startRedis()), redisstate.Options{})
 	must(t, err)
 	var confirmed atomic.Int64
@@ -95,7 +96,11 @@ func incrementsCountOnce(t *trial) {
 			if got <= last || got > last+unknown+1 {
 				t.Errorf("%s: got %d after %d, with %d unknown outcomes in between", name, got, last, unknown)
 			}
-			last, unknown = got, 0
+			unknown -= got - last - 1
+			if !t.isRough() { // the other increments can no longer arrive
+				unknown = 0
+			}
+			last = got
 			confirmed.Add(1)
 		})
 	}

@@ -2,4 +2,6 @@
 
 package lossy
 
-func init() { lengthFactor = 20 }
+import "time"
+
+func init() { lengthFactor, roughFor = 20, 10*time.Minute }

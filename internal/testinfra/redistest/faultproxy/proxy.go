@@ -1,6 +1,7 @@
 // Package faultproxy is a TCP proxy that simulates network faults between a client and a server. It
 // delays data, drops it in one or both directions, resets connections, redirects them to another
-// server, cuts pipelines, and loses replies to commands that the server has executed. Heal ends all faults.
+// server, cuts pipelines, loses replies to commands that the server has executed, and delivers requests after
+// their sender has given up. Heal ends all faults.
 //
 //	proxy := faultproxy.Start(t, server.Addr())
 //	proxy.LoseReplies() // of the next command on each open connection
@@ -40,6 +41,7 @@ type Counts struct {
 	RepliesLost int // replies that LoseReplies or BreakAtRandom lost with their connection
 	RequestsCut int // requests of which BreakAtRandom delivered only the beginning
 	Swallowed   int // pieces of data that BlackHole dropped
+	Late        int // requests that Roughen delivered after their connection was reset
 }
 
 // Proxy is a listener on a loopback port. Its methods are safe for concurrent use and take effect immediately, but
@@ -51,11 +53,12 @@ type Proxy struct {
 	ctx      context.Context // canceled when the proxy stops
 	end      context.CancelFunc
 
-	mu     sync.Mutex // guards the fields below
-	target string
-	links  map[*link]struct{}
-	faults faults
-	counts Counts
+	mu         sync.Mutex // guards the fields below
+	target     string
+	links      map[*link]struct{}
+	faults     faults
+	counts     Counts
+	onTheirWay int // late requests that the server has yet to execute
 }
 
 // faults holds the faults that are currently enabled for all connections.
@@ -64,7 +67,8 @@ type faults struct {
 	swallow       Direction
 	resetCommands bool
 	breakShare    float64
-	random        *rand.Rand // nil without BreakAtRandom
+	roughness     Roughness
+	random        *rand.Rand // nil without BreakAtRandom and Roughen
 }
 
 // Start runs a proxy to the server at target, a host:port, for the test.
@@ -164,8 +168,11 @@ type link struct {
 	client, server net.Conn
 
 	// Proxy.mu guards these.
-	swallow  Direction
-	loseNext bool
+	swallow      Direction
+	loseNext     bool
+	isClientGone bool // only a late request keeps the connection to the server open
+
+	closedByServer chan struct{}
 }
 
 func (p *Proxy) accept() {
@@ -178,13 +185,14 @@ func (p *Proxy) accept() {
 
 // serve forwards a connection in both directions until it ends.
 func (p *Proxy) serve(client net.Conn) {
-	l := &link{client: client}
+	l := &link{client: client, closedByServer: make(chan struct{})}
 	if !p.connect(l) {
 		l.abort()
 		return
 	}
 	p.running.Go(func() { p.forward(l, l.client, l.server, ToServer) })
 	p.forward(l, l.server, l.client, ToClient)
+	close(l.closedByServer)
 	p.change(func() { delete(p.links, l) })
 }
 
@@ -222,6 +230,9 @@ func (p *Proxy) forward(l *link, from, to net.Conn, way Direction) {
 		case cut:
 			l.endWith(buffer[:d.keptBytes])
 			return
+		case late, repeat:
+			p.deliverLate(l, buffer[:n], d)
+			return
 		case reset:
 			l.abort()
 			return
@@ -250,8 +261,10 @@ type action int
 const (
 	deliver action = iota
 	discard
-	reset // reset the connection
-	cut   // deliver the beginning, and close the connection
+	reset  // reset the connection
+	cut    // deliver the beginning, and close the connection
+	late   // reset the client's connection, and deliver the request afterward
+	repeat // the same, but also deliver the request immediately
 )
 
 // decision is an action with its parameters.
@@ -259,6 +272,7 @@ type decision struct {
 	action    action
 	delay     time.Duration // how long to wait before the action
 	keptBytes int           // how many bytes to deliver if the action is cut
+	lateness  time.Duration // how long after the reset the request arrives, if the action is late or repeat
 }
 
 // decide returns what to do with a piece of data.
@@ -267,6 +281,8 @@ func (p *Proxy) decide(l *link, way Direction, bytes int) decision {
 	defer p.mu.Unlock()
 	breaks := p.faults.random != nil && p.faults.random.Float64() < p.faults.breakShare
 	switch {
+	case l.isClientGone:
+		return decision{action: discard}
 	case (p.faults.swallow|l.swallow)&way != 0:
 		p.counts.Swallowed++
 		return decision{action: discard}
@@ -278,6 +294,8 @@ func (p *Proxy) decide(l *link, way Direction, bytes int) decision {
 	case breaks:
 		p.counts.RequestsCut++
 		return decision{action: cut, delay: p.faults.delay, keptBytes: p.faults.random.IntN(bytes)}
+	case p.faults.roughness != Roughness{}:
+		return p.decideRoughly(l, way)
 	}
 	return decision{action: deliver, delay: p.faults.delay}
 }
@@ -294,12 +312,16 @@ func (l *link) endWith(data []byte) {
 
 // abort resets both connections, so that a reader gets an error and not EOF.
 func (l *link) abort() {
-	for _, conn := range []net.Conn{l.client, l.server} {
-		if tcp, ok := conn.(*net.TCPConn); ok {
-			_ = tcp.SetLinger(0)
-		}
+	resetConn(l.client)
+	resetConn(l.server)
+}
+
+// resetConn resets a connection, unless it is nil.
+func resetConn(conn net.Conn) {
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0)
+		_ = tcp.Close()
 	}
-	l.close()
 }
 
 // close closes both connections without a reset, so data that was already written still arrives.
