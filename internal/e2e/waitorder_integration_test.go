@@ -132,8 +132,8 @@ func TestWaitersForTwoFullLimitsAllRun(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	seen := newOverlaps(2)
-	s := newSetup(t, redistest.Shared(t).URL())
-	other := newSetup(t, redistest.Shared(t).URL())
+	url := redistest.Shared(t).URL()
+	s, other := newSetup(t, url), newSetup(t, url)
 	other.queue = s.queue
 	for _, each := range []*setup{s, other} {
 		each.serveJobs(t, sdkworker.Options{}, func(ctx context.Context, _ string) error { return seen.charge(ctx, payment{}) })
