@@ -74,12 +74,12 @@ func hostOfAttempts(host Host) attempt.Enter {
 }
 
 // hostOfRuns returns the part of host that package workflowrun uses.
-func hostOfRuns(host Host) workflowrun.Host {
+func hostOfRuns(host Host, holds workflowrun.Holds) workflowrun.Host {
 	enter := func() (workflowrun.Resources, func(), error) {
 		r, release, err := host.Enter()
 		return r.forRuns(), release, err
 	}
-	return workflowrun.Host{Enter: enter, Publisher: host.Publisher}
+	return workflowrun.Host{Enter: enter, Publisher: host.Publisher, Holds: holds}
 }
 
 func (r Resources) forAttempts() attempt.Resources {

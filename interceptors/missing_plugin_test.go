@@ -57,26 +57,3 @@ func TestWorkflows_warn_if_their_worker_has_no_plugin(t *testing.T) {
 		})
 	}
 }
-
-func TestWithPolicy_warns_once_if_it_drops_a_lock_by_omission(t *testing.T) {
-	t.Parallel()
-	for second, want := range map[Policy]int{{Pause: On}: 1, {Pause: On, Lock: On}: 0, {Lock: Off}: 0} {
-		var written bytes.Buffer
-		plugin, err := NewWorker(&stopped{}, Options{Logger: slog.New(slog.NewTextHandler(&written, nil)), Registerer: prometheus.NewRegistry()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		env := new(testsuite.WorkflowTestSuite).NewTestWorkflowEnvironment()
-		env.SetWorkerOptions(worker.Options{Interceptors: []interceptor.WorkerInterceptor{plugin}})
-		env.ExecuteWorkflow(func(ctx workflow.Context) error {
-			critical := WithPolicy(ctx, Critical)
-			WithPolicy(critical, second)
-			WithPolicy(critical, second)
-			WithPolicy(ctx, second)
-			return nil
-		})
-		if got := strings.Count(written.String(), "the lock no longer applies"); got != want || env.GetWorkflowError() != nil {
-			t.Errorf("%+v: got %d warnings and %v; want %d", second, got, env.GetWorkflowError(), want)
-		}
-	}
-}

@@ -24,6 +24,9 @@ import (
 //   - The release waits at most a minute for a canceled activity or child, and the worker cancels such an activity even
 //     if it sends no heartbeats. With WaitForCancellation, the release waits without that limit.
 //
+// A Nexus operation counts as a child workflow. Its cancellation types Abandon and WaitCompleted correspond to the close
+// policy abandon and to WaitForCancellation.
+//
 // If fn fails while another coroutine is inside a nested RunLocked or RunLimited, the release waits for that call's
 // activities, and then up to a minute for the call to return.
 //
@@ -31,8 +34,8 @@ import (
 // finished, but at most until a minute after the cancellation. So a compensation does not overtake the step that it
 // undoes.
 //
-// The release takes further workflow tasks, in which signals can arrive. So do not continue as new in fn: return,
-// then drain the signals, and then continue as new.
+// If fn returns a continue-as-new, RunLocked returns it in the same workflow task, so that no signal is lost. The worker
+// releases the lock once the run has closed. Only a run without signals and updates waits for its open activities first.
 //
 // RunLocked returns the error of fn, or a CanceledError if ctx is canceled during the wait. If the lock was lost, the
 // next activity inside fails with the error type [LeaseLost] and is not retried, and RunLocked returns that type. Child

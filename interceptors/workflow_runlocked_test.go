@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
-	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/testsuite"
 	"github.com/compozy/temporal-redis/worker"
@@ -272,17 +270,6 @@ func TestWaiterForAHoldOutlivesTheWorkflowInFrontOfIt(t *testing.T) {
 	})
 	if err != nil {
 		t.Errorf("got %v; want success", err)
-	}
-}
-
-func TestContinueAsNewInsideAHoldIsLoggedOnce(t *testing.T) {
-	t.Parallel()
-	var log telemetrytest.Log
-	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))}})
-	continues := func(ctx workflow.Context) error { return workflow.NewContinueAsNewError(ctx, "next") }
-	err := runSteps(env, doNothing, underLock("acme").around(underLock("other").around(continues)))
-	if warnings := strings.Count(log.String(), "then drain the signals"); !workflow.IsContinueAsNewError(err) || warnings != 1 {
-		t.Errorf("got %v and %d warnings; want a continue-as-new, and one", err, warnings)
 	}
 }
 

@@ -84,6 +84,9 @@ func (m *jobMonitor) wantNoJobAfterRelease(run client.WorkflowRun, h *history.Hi
 	defer m.mu.Unlock()
 	scheduled := eventsOfType(h.GetEvents(), enums.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED)
 	released := scheduled[len(scheduled)-1].GetEventTime().AsTime()
+	if last := h.GetEvents()[len(h.GetEvents())-1]; last.GetEventType() == enums.EVENT_TYPE_WORKFLOW_EXECUTION_CONTINUED_AS_NEW {
+		released = last.GetEventTime().AsTime() // the worker releases after the close
+	}
 	stored, _ := m.endedAt.Load(run.GetID())
 	ended, _ := stored.(time.Time)
 	if ended.After(released) || slices.ContainsFunc(m.running, func(c *script.Call) bool { return c.Holder == run.GetID() }) {

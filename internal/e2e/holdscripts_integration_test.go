@@ -69,9 +69,7 @@ func TestHoldEndsAsItsFunctionWouldWithoutIt(t *testing.T) {
 			c := s.startComparison(ctx, t, s.queue, steps)
 			s.wantAgreement(ctx, t, c)
 			jobs.wantNoJobAfterRelease(c.held, s.history(ctx, t, c.held))
-			if held := s.heldAs(ctx, t, s.queue); len(held) > 0 {
-				t.Errorf("got the locks %+v; want none", held)
-			}
+			s.untilReleased(ctx, t)
 			if *record {
 				writeGolden(t, "holds-0.7.0/"+name, s.history(ctx, t, c.held))
 			}

@@ -83,14 +83,20 @@ func callNexus(ctx workflow.Context, c nexusCall) error {
 	return workflow.NewNexusClient(c.Endpoint, "service").ExecuteOperation(ctx, "operation", c.Input, options).Get(ctx, nil)
 }
 
-// serveNexus starts a worker for callNexus, with an endpoint that has the name of the task queue.
-func (s *setup) serveNexus(ctx context.Context, t *testing.T, handle func(ctx context.Context, input string) error) {
+// createEndpoint creates a Nexus endpoint that has the name of the task queue.
+func (s *setup) createEndpoint(ctx context.Context, t *testing.T) {
 	t.Helper()
 	target := &nexuspb.EndpointTarget_Worker_{Worker: &nexuspb.EndpointTarget_Worker{Namespace: "default", TaskQueue: s.queue}}
 	_, err := s.client.OperatorService().CreateNexusEndpoint(devserver.AsAdmin(ctx), &operatorservice.CreateNexusEndpointRequest{
 		Spec: &nexuspb.EndpointSpec{Name: s.queue, Target: &nexuspb.EndpointTarget{Variant: target}},
 	})
 	must(t, err)
+}
+
+// serveNexus starts a worker for callNexus, with its endpoint.
+func (s *setup) serveNexus(ctx context.Context, t *testing.T, handle func(ctx context.Context, input string) error) {
+	t.Helper()
+	s.createEndpoint(ctx, t)
 	service := nexus.NewService("service")
 	must(t, service.Register(nexus.NewSyncOperation("operation",
 		func(ctx context.Context, input string, _ nexus.StartOperationOptions) (nexus.NoValue, error) {

@@ -41,7 +41,7 @@ func (w *waiter) withCancelRequests(ctx context.Context) (_ context.Context, end
 }
 
 // awaitCanceled implements hold.AwaitActivity. A workflow does not know the ids of its activities, so this waits for
-// all canceled activities that have started since the time in the header's CanceledSince.
+// all canceled activities and Nexus operations that have started since the time in the header's CanceledSince.
 func (w *waiter) awaitCanceled(ctx context.Context) (any, error) {
 	if w.watcher == nil || w.header.CanceledSince.IsZero() {
 		return nil, w.policyError(errNoClaim)
@@ -169,7 +169,7 @@ func (w *waiter) timeLeftForCanceled() (left time.Duration) {
 
 // comesAfter reports whether the attempt still has to wait for the canceled activity a.
 func (w *waiter) comesAfter(a activitytask.Canceled) bool {
-	return mayBeInside(a) && slices.ContainsFunc(w.header.Holds.Canceled, func(c callheader.Cancellation) bool {
+	return !a.IsOperation && mayBeInside(a) && slices.ContainsFunc(w.header.Holds.Canceled, func(c callheader.Cancellation) bool {
 		return c.HasType(a.Type) && a.StartedSince(c.Since) && w.timeLeftFor(c) > 0
 	})
 }

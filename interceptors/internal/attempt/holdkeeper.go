@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"go.temporal.io/sdk/temporal"
+	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
@@ -55,8 +56,10 @@ func (k *holdKeeper) isInside() bool { return k.header.Holds != nil }
 
 // store returns the store of holds, or nil if the host's lock manager does not support holds. validate rejects such an
 // attempt.
-func (k *holdKeeper) store() hold.Store[*locking.Lease] {
-	if manager, ok := k.res.Locks.(private.Owner[hold.Store[*locking.Lease]]); ok { // a program's own lock manager may not support holds
+func (k *holdKeeper) store() hold.Store[*locking.Lease] { return k.res.holdStore() }
+
+func (r Resources) holdStore() hold.Store[*locking.Lease] {
+	if manager, ok := r.Locks.(private.Owner[hold.Store[*locking.Lease]]); ok { // a program's own lock manager may not support holds
 		return private.Of(manager)
 	}
 	return nil
@@ -88,11 +91,14 @@ func (k *holdKeeper) validate(locks []string, limits []callheader.Limit) error {
 	return nil
 }
 
+func (k *holdKeeper) claimOf(ref callheader.HoldRef) hold.Claim {
+	return claimOf(k.info.Namespace, k.info.WorkflowExecution, ref)
+}
+
 // claimOf returns the claim that identifies a hold in Redis. It includes the run id, so a run that was reset does not
 // own the holds of the original run.
-func (k *holdKeeper) claimOf(ref callheader.HoldRef) hold.Claim {
-	run := k.info.WorkflowExecution
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", k.info.Namespace, run.ID, run.RunID, ref.Number))
+func claimOf(namespace string, run workflow.Execution, ref callheader.HoldRef) hold.Claim {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", namespace, run.ID, run.RunID, ref.Number))
 	return hold.Claim{Name: ref.Name, ID: base64.RawURLEncoding.EncodeToString(sum[:16])}
 }
 

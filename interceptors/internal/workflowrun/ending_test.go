@@ -40,7 +40,7 @@ func TestFindEnd_keeps_no_request_open_for_an_evicted_run(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		server := new(openRuns)
-		end, _ := findEnd(t.Context(), &Worker{ends: history.NewReader()}, server, new(workflow.Info), codeEnd{how: interrupted})
+		end, _, _ := findEnd(t.Context(), &Worker{ends: history.NewReader()}, server, new(workflow.Info), codeEnd{how: interrupted})
 		if end.Status != "" || server.held > 0 {
 			t.Errorf("got the status %q after %d long polls; want neither", end.Status, server.held)
 		}

@@ -20,8 +20,6 @@ func TestWorker_lets_other_workflows_pass_while_a_warning_is_logged(t *testing.T
 		"a child":           (*Worker).logChildWithoutLocks,
 		"a Nexus operation": (*Worker).logNexusWithoutLocks,
 		"no activities":     (*Worker).logIfNoActivities,
-		"continue as new":   (*Worker).logContinueAsNewInHold,
-		"a dropped lock":    (*Worker).logDroppedLock,
 		"another namespace": func(w *Worker, namespace string) { _ = w.events.CheckNamespace("own", namespace) },
 	} {
 		t.Run(name, func(t *testing.T) {

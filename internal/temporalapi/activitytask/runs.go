@@ -122,6 +122,11 @@ func (s *server) describeRun(ctx context.Context) (run runState, _ error) {
 			run.canceled = append(run.canceled, one)
 		}
 	}
+	for _, pending := range response.GetPendingNexusOperations() {
+		if pending.GetCancellationInfo() != nil {
+			run.canceled = append(run.canceled, Canceled{IsOperation: true, started: pending.GetScheduledTime().AsTime()})
+		}
+	}
 	return run, err
 }
 

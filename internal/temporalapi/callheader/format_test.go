@@ -14,7 +14,7 @@ const storedHeader = `{
 	"ref": {"id": "config", "digest": "digest"},
 	"task": "charge", "call": 7, "hidden": true,
 	"policy": {"config": 1, "lock": 2, "lock_key": "tenant", "status": 1, "pause": 2},
-	"named": {"locks": ["a"], "limits": [{"name": "b", "places": 3}], "lock": 1, "lock_key": "tenant"},
+	"named": {"locks": ["a"], "limits": [{"name": "b", "places": 3}], "too_many": 1001, "lock": 1, "lock_key": "tenant"},
 	"holds": {
 		"inside": [{"name": "c", "places": 4, "number": "1", "grant": {"permit": 2, "token": "t", "fence": 5, "at": 6}}],
 		"canceled": [{"type": "Charge", "since": "2026-01-01T00:00:00Z", "until": "2026-01-01T00:01:00Z"}],

@@ -8,13 +8,16 @@ import (
 	"go.temporal.io/sdk/workflow"
 )
 
-// lookup is a context that records the last key passed to Value. It reveals the SDK's unexported context keys.
+// lookup is a context that records the first and the last key passed to Value. It reveals the SDK's unexported context keys.
 type lookup struct {
 	workflow.Context
-	key any
+	firstKey, key any
 }
 
 func (l *lookup) Value(key any) any {
+	if l.firstKey == nil {
+		l.firstKey = key
+	}
 	l.key = key
 	return l.Context.Value(key)
 }
@@ -26,6 +29,14 @@ func Direct(ctx workflow.Context) Outbound {
 	workflow.GetInfo(seen)
 	sdk, _ := ctx.Value(seen.key).(Outbound)
 	return sdk
+}
+
+// WithOutbound returns a context whose calls of the SDK pass through the result of wrap first. It works without the plugin.
+func WithOutbound(ctx workflow.Context, wrap func(next Outbound) Outbound) workflow.Context {
+	seen := &lookup{Context: ctx}
+	workflow.GetInfo(seen)
+	chain, _ := ctx.Value(seen.firstKey).(Outbound)
+	return workflow.WithValue(ctx, seen.firstKey, wrap(chain))
 }
 
 // WithOwnHeader returns a context with a copy of the header. A command keeps the header's map, so all activities that
