@@ -29,6 +29,19 @@ local function id(n)
 	return string.format('%.0f', n)
 end
 
+-- An append can arrive after its own retry, and after later appends of its publisher. Reports whether a field of the details
+-- has such a later event than body. Source and number are the last fields of a body.
+local function has_later(field, body)
+	local pattern, tail = '"source":"([^"]*)","number":(%d+)}$', -100
+	local stored = redis.pcall('HGET', details, field)
+	if type(stored) ~= 'string' then
+		return false
+	end
+	local source, number = string.match(string.sub(body, tail), pattern)
+	local stored_source, stored_number = string.match(string.sub(stored, tail), pattern)
+	return source and source == stored_source and tonumber(stored_number) > tonumber(number)
+end
+
 local count = math.floor((#ARGV - 8) / 4)
 local stream, message = ARGV[4 * count + 9], ARGV[4 * count + 10]
 if check_permissions == '1' and redis.acl_check_cmd then
@@ -59,7 +72,7 @@ for i = 1, count do
 		begun, last = redis.pcall('HSETNX', details, 'r:' .. run, id(before + i)) ~= 0 or begun, run
 	end
 	if score == 'p' then
-		if redis.pcall('ZMSCORE', snapshot, task)[1] ~= false then
+		if redis.pcall('ZMSCORE', snapshot, task)[1] ~= false and not has_later('p:' .. task, body) then
 			call('HSET', details, 'p:' .. task, body)
 		end
 	elseif score ~= '' then
@@ -68,7 +81,7 @@ for i = 1, count do
 			call('ZADD', snapshot, 'GT', score, task)
 			call('HDEL', details, id(old) .. ':' .. task, 'p:' .. task)
 		end
-		if old <= tonumber(score) then
+		if old < tonumber(score) or old == tonumber(score) and not has_later(score .. ':' .. task, body) then
 			call('HSET', details, score .. ':' .. task, body)
 		end
 	end

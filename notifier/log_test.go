@@ -214,3 +214,33 @@ func TestAppend_makes_the_same_snapshot_however_events_are_batched(t *testing.T)
 		}
 	}
 }
+
+func TestAppend_that_arrives_after_later_ones_changes_no_state(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	space, err := keys.NewSpace("", "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The log keeps only the late copies.
+	log := &eventLog{client: client, space: space, length: 2, tasks: 100, retention: time.Hour}
+	batchOf := func(number int64, reason string, s Status) []*batch {
+		b := &batch{workflowID: "w"}
+		for i, ev := range []Event{status("w", "a", 1, s), progress("w", "a")} {
+			ev.Reason, ev.Time = reason, time.Now()
+			b.entries = append(b.entries, &entry{Event: ev, Source: "worker", Number: number + int64(i)})
+		}
+		return []*batch{b}
+	}
+	old := batchOf(1, "old", StatusWaiting)
+	for _, b := range [][]*batch{old, batchOf(3, "new", StatusRunning), old} {
+		if err := log.append(t.Context(), b)[0].err; err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	states, err := openHub(t, client, SubscriberOptions{}).States(t.Context(), "w")
+	if err != nil || len(states) != 2 || states[0].Reason != "new" || states[1].Reason != "new" {
+		t.Errorf("got %+v, %v; want the new status and progress", states, err)
+	}
+}

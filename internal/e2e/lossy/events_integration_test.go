@@ -48,6 +48,23 @@ func (d delivery) run(t *trial) {
 		testinfra.Eventually(t, "the last events have arrived", func() bool { return maps.Equal(s.received(), want) },
 			func() string { return fmt.Sprintf("got %v; want %v", s.received(), want) })
 	}
+	d.checkStates(t, addr, want)
+}
+
+// checkStates checks that Redis has stored the last event of each task as its state.
+func (delivery) checkStates(t *trial, addr string, want map[string]int) {
+	hub, err := notifier.NewSubscriber(t.connect(addr), notifier.SubscriberOptions{})
+	must(t, err)
+	defer hub.Close()
+	states, err := hub.States(t.Context(), "w")
+	must(t, err)
+	got := make(map[string]int)
+	for _, ev := range states {
+		got[ev.TaskID], _ = strconv.Atoi(ev.Reason)
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("got the states %v; want %v", got, want)
+	}
 }
 
 // subscribe starts a subscriber that resumes with a new subscription whenever it has received so many events.

@@ -72,10 +72,11 @@ func TestCaches_counters_locks_and_events_stay_correct_when_replies_are_lost(t *
 
 func TestPromises_hold_when_requests_are_late(t *testing.T) {
 	workloads := map[string]func(*trial){
-		"cache":    readsSeeAllCommits,
-		"configs":  readsSeeAllWrites,
-		"counters": incrementsCountOnce,
-		"events":   delivery{logLength: 10_000}.run,
+		"cache":                 readsSeeAllCommits,
+		"configs":               readsSeeAllWrites,
+		"counters":              incrementsCountOnce,
+		"events":                delivery{logLength: 10_000}.run,
+		"events in a short log": delivery{logLength: 16, isTrimmed: true}.run,
 	}
 	for _, masters := range []int{1, 3, 5} {
 		for name, e := range map[string]exclusion{
