@@ -35,25 +35,23 @@ func TestCache_returns_no_state_from_before_a_finished_change_on_redis_server(t 
 	}
 }
 
-// A replica may have missed an invalidation, so reads from it never count as hits.
-func TestCache_serves_reads_while_Redis_rejects_writes(t *testing.T) {
+// A replica or a former master may have missed an invalidation.
+func TestCache_loads_states_while_Redis_rejects_writes(t *testing.T) {
 	t.Parallel()
 	host, port, _ := strings.Cut(silentServer(t), ":")
-	for name, test := range map[string]struct {
-		fault           []any
-		loadsOfTwoReads int
-	}{
-		"full":        {fault: []any{"config", "set", "maxmemory", "1"}, loadsOfTwoReads: 1},
-		"no replicas": {fault: []any{"config", "set", "min-replicas-to-write", "1"}, loadsOfTwoReads: 1},
-		"a replica":   {fault: []any{"replicaof", host, port}, loadsOfTwoReads: 2},
+	for name, fault := range map[string][]any{
+		"no replicas":          {"config", "set", "min-replicas-to-write", "1"},
+		"full and no replicas": {"config", "set", "maxmemory", "1", "min-replicas-to-write", "1"},
+		"a replica":            {"replicaof", host, port},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server, r := redistest.Start(t), newRows("a")
 			c := r.newCache(t, server.Client(t))
 			r.wantRead(t, c, read{version: 1, loadsSoFar: 1})
-			must(t, server.ControlClient(t).Do(t.Context(), test.fault...).Err())
-			r.wantRead(t, c, read{version: 1, loadsSoFar: test.loadsOfTwoReads})
+			must(t, server.ControlClient(t).Do(t.Context(), fault...).Err())
+			r.write("a")
+			r.wantRead(t, c, read{version: 2, loadsSoFar: 2})
 		})
 	}
 }

@@ -62,13 +62,13 @@ func TestCache_gives_each_caller_of_a_shared_load_its_own_state(t *testing.T) {
 	}
 }
 
-func TestCache_warns_once_about_a_field_that_JSON_encoding_drops(t *testing.T) {
+func TestCache_loads_a_state_whose_field_JSON_drops_and_warns_once(t *testing.T) {
 	t.Parallel()
 	type user struct {
 		Password string `json:"-"`
 	}
 	type customCodec struct{ stdCodec }
-	for codec, want := range map[Codec]int{nil: 1, customCodec{}: 0} {
+	for _, codec := range []Codec{nil, customCodec{}} {
 		var log telemetrytest.Log
 		o := quiet()
 		o.Logger, o.Codec = slog.New(slog.NewTextHandler(&log, nil)), codec
@@ -76,11 +76,51 @@ func TestCache_warns_once_about_a_field_that_JSON_encoding_drops(t *testing.T) {
 		cache := cacheWithLoad(t, o, func() user { return next })
 		for i, password := range []string{"", "hunter2", "hunter2"} {
 			next.Password = password
-			_, err := cache.Get(t.Context(), fmt.Sprint(i))
-			must(t, err)
+			for range 2 {
+				if got, err := cache.Get(t.Context(), fmt.Sprint(i)); got != next || err != nil {
+					t.Errorf("got %+v, %v; want %+v", got, err, next)
+				}
+			}
 		}
-		if got := log.String(); strings.Count(got, "field=user.Password") != want || strings.Contains(got, "hunter2") {
-			t.Errorf("with the codec %T, got the log %q; want %d warnings, without the value", codec, got, want)
+		if got := log.String(); strings.Count(got, "field=user.Password") != 1 || strings.Contains(got, "hunter2") {
+			t.Errorf("with the codec %T, got the log %q; want one warning, without the value", codec, got)
+		}
+	}
+}
+
+func TestCache_shares_no_load_whose_copy_would_differ(t *testing.T) {
+	t.Parallel()
+	type money struct{ cents int }
+	client := newClientAt(t, unusedAddress(t))
+	client.AddHook(redistest.Hook(alwaysStale))
+	synctest.Test(t, func(t *testing.T) {
+		cache, err := NewCache(client, CacheOptions[money]{Kind: "row", Load: func(context.Context, string) (money, error) {
+			<-time.After(time.Millisecond) // lets the others join
+			return money{4200}, nil
+		}}, quiet())
+		must(t, err)
+		var reads sync.WaitGroup
+		for range 3 {
+			reads.Go(func() {
+				if got, err := cache.Get(t.Context(), "a"); got.cents != 4200 || err != nil {
+					t.Errorf("got %+v, %v; want 4200 cents", got, err)
+				}
+			})
+		}
+		reads.Wait()
+	})
+}
+
+type panicsOnRead int
+
+func (*panicsOnRead) UnmarshalJSON([]byte) error { panic("bug") }
+
+func TestCache_returns_a_state_whose_decoding_panics(t *testing.T) {
+	t.Parallel()
+	cache := cacheWithLoad(t, quiet(), func() panicsOnRead { return 7 })
+	for range 2 {
+		if got, err := cache.Get(t.Context(), "a"); got != 7 || err != nil {
+			t.Errorf("got %d, %v; want 7", got, err)
 		}
 	}
 }
@@ -172,7 +212,7 @@ func (b *balance) UnmarshalJSON(text []byte) error {
 	return err
 }
 
-// encoding/json does not call a pointer's MarshalJSON for a value, so hits lack the field. That needs the warning.
+// encoding/json does not call a pointer's MarshalJSON for a value, so the state is not cached.
 func TestCache_warns_if_a_MarshalJSON_on_a_pointer_is_not_called(t *testing.T) {
 	t.Parallel()
 	type wallet struct{ Balance balance }

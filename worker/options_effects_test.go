@@ -105,7 +105,7 @@ func readState(t *testing.T, p *worker.Plugin, inDatabase string) (state string,
 
 var runningEvent = notifier.Event{WorkflowID: "a", RunID: "r", Status: notifier.StatusRunning}
 
-// upperCaseCodec encodes strings in upper case.
+// upperCaseCodec encodes strings in upper case, and decodes them in lower case.
 type upperCaseCodec struct{}
 
 func (upperCaseCodec) Marshal(v any) ([]byte, error) {
@@ -113,7 +113,9 @@ func (upperCaseCodec) Marshal(v any) ([]byte, error) {
 	return []byte(strings.ToUpper(string(data))), err
 }
 
-func (upperCaseCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
+func (upperCaseCodec) Unmarshal(data []byte, v any) error {
+	return json.Unmarshal([]byte(strings.ToLower(string(data))), v)
+}
 
 func withVariable(name, value string) func(*worker.Options) {
 	return func(o *worker.Options) { o.Environment = environment(map[string]string{name: value}) }

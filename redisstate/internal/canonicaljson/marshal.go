@@ -12,7 +12,7 @@ import (
 // Marshal is json.Marshal, except that a protobuf message is encoded with protojson if
 // encoding/json cannot round-trip it.
 func Marshal(v any) ([]byte, error) {
-	if m := messageOf(v); m != nil {
+	if m := MessageOf(v); m != nil {
 		return marshalMessage(m)
 	}
 	return json.Marshal(v)
@@ -56,8 +56,8 @@ var (
 	unmarshalers = append(newerUnmarshalers, reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[encoding.TextUnmarshaler]())
 )
 
-// marshalsItself reports whether encoding/json leaves the encoding to methods of t.
-func marshalsItself(t reflect.Type) bool {
+// MarshalsItself reports whether encoding/json leaves the encoding to methods of t.
+func MarshalsItself(t reflect.Type) bool {
 	return t.Kind() != reflect.Interface && slices.ContainsFunc(marshalers, reflect.PointerTo(t).Implements)
 }
 

@@ -27,7 +27,7 @@ func readsBack(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if unmarshalsItself(t) {
 		return true
 	}
-	if marshalsItself(t) {
+	if MarshalsItself(t) {
 		return false
 	}
 	switch t.Kind() {
