@@ -64,18 +64,7 @@ func (b *backend) Close() error {
 
 // encode returns the canonical JSON of a value.
 func (b *backend) encode(v any) ([]byte, error) {
-	text, err := encodeValue(b.settings.Codec, v)
-	if err != nil {
-		return nil, err
-	}
-	return text, b.checkSize(text)
-}
-
-func (b *backend) checkSize(value []byte) error {
-	if n, limit := len(value), b.settings.MaxConfigBytes; n > limit {
-		return fmt.Errorf("%w: %d bytes; split it, or raise Options.MaxConfigBytes (%d)%s", ErrTooLarge, n, limit, envelope.WhereOptionsAre)
-	}
-	return nil
+	return encodeValue(b.settings.Codec, v, b.settings.MaxConfigBytes)
 }
 
 // ttlOrDefault validates a caller's TTL and replaces 0 with Options.TTL.

@@ -6,9 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
+	"strconv"
 	"strings"
 
+	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
 )
 
@@ -30,43 +33,66 @@ type stdCodec struct{}
 func (stdCodec) Marshal(v any) ([]byte, error)      { return canonicaljson.Marshal(v) }
 func (stdCodec) Unmarshal(data []byte, v any) error { return canonicaljson.Unmarshal(data, v) }
 
-// encodeValue returns the canonical JSON of a value; a []byte or json.RawMessage must already be JSON.
-func encodeValue(codec Codec, v any) ([]byte, error) {
+// noLimit is the limit of a value that is not saved.
+const noLimit = math.MaxInt
+
+// encodeValue returns the canonical JSON of a value; a []byte or json.RawMessage must already be JSON. It rejects a value
+// of over limit bytes as early as it can, since encoding takes many times a value's memory.
+func encodeValue(codec Codec, v any, limit int) ([]byte, error) {
 	switch text := v.(type) {
 	case nil:
 		return nil, fmt.Errorf("%w: it is nil; give it a value", ErrInvalidValue)
 	case json.RawMessage:
-		return canonical(canonicaljson.Of, text)
+		return canonical(canonicaljson.Of, text, limit)
 	case []byte:
-		out, err := canonical(canonicaljson.Of, text)
-		if err != nil {
+		out, err := canonical(canonicaljson.Of, text, limit)
+		if errors.Is(err, ErrInvalidValue) {
 			return nil, fmt.Errorf("%w; a []byte must already be JSON, so save other bytes as a *[]byte", err)
 		}
-		return out, nil
+		return out, err
 	}
 
+	of := canonicaljson.Of
+	if _, trusted := codec.(stdCodec); trusted {
+		of = canonicaljson.OfMarshaled
+		if canonicaljson.MinSize(v, limit) > limit {
+			return nil, tooLarge(fmt.Sprint("over ", limit), limit)
+		}
+	}
 	text, err := marshal(codec, v)
 	if err != nil {
 		return nil, err
 	}
-	of := canonicaljson.Of
-	if _, trusted := codec.(stdCodec); trusted {
-		of = canonicaljson.OfMarshaled
-	}
-	out, err := canonical(of, text)
+	out, err := canonical(of, text, limit)
 	if err != nil {
 		return nil, err
 	}
 	return out, checkReadable(codec, v, text)
 }
 
-// canonical calls a function of package canonicaljson, and wraps its error in ErrInvalidValue.
-func canonical(of func(text []byte) ([]byte, error), text []byte) ([]byte, error) {
+// canonical calls a function of package canonicaljson if its result fits into limit, and wraps its error in ErrInvalidValue.
+func canonical(of func(text []byte) ([]byte, error), text []byte, limit int) ([]byte, error) {
+	if len(text) > limit { // the canonical form is never longer
+		if err := checkSize(canonicaljson.Size(text), limit); err != nil {
+			return nil, err
+		}
+	}
 	out, err := of(text)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalidValue, err)
 	}
 	return out, nil
+}
+
+func checkSize(size, limit int) error {
+	if size > limit {
+		return tooLarge(strconv.Itoa(size), limit)
+	}
+	return nil
+}
+
+func tooLarge(size string, limit int) error {
+	return fmt.Errorf("%w: %s bytes; split it, or raise Options.MaxConfigBytes (%d)%s", ErrTooLarge, size, limit, envelope.WhereOptionsAre)
 }
 
 // marshal returns the JSON of a value. It fails if part of the value would be lost.

@@ -5,9 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"reflect"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -69,7 +71,7 @@ func TestCodec_encodes_and_decodes_every_value(t *testing.T) {
 			return SessionGet[values](ctx, session, "v")
 		},
 		"Cache": func(ctx context.Context, o Options) (values, error) {
-			load := func(context.Context, string) (values, error) { return values{"n": 1}, nil }
+			load := func(context.Context, string) (values, error) { return values{"n": json.Number("1")}, nil }
 			cache, err := NewCache(client, CacheOptions[values]{Kind: "k", Load: load}, o)
 			if err != nil {
 				return nil, err
@@ -306,4 +308,34 @@ func (skippingCodec) Unmarshal([]byte, any) error { return nil }
 func TestBytes_are_not_read_with_a_codec_that_skips_an_array(t *testing.T) {
 	t.Parallel()
 	wantError(t, "a nil pointer", decode(opGet, skippingCodec{}, []byte(`[1,2]`), new(*[]byte)), ErrCorrupt, "json.RawMessage")
+}
+
+func TestSet_rejects_a_large_value_without_encoding_it(t *testing.T) { //nolint:paralleltest // it measures the memory of the process
+	const size = 4 << 20
+	text, members := []byte("{"), make(map[string]any)
+	for i := 0; len(text) < size; i++ {
+		text = fmt.Appendf(text, `"\u0041%d":1,`, i)
+		members[fmt.Sprint("member", i)] = 1
+	}
+	text[len(text)-1] = '}'
+	o := quiet()
+	o.MaxConfigBytes = size / 8
+	store := newStore(t, newClient(t, newServer(t)), o)
+	for name, value := range map[string]any{
+		"JSON":          json.RawMessage(text),
+		"bytes":         text,
+		"a map":         members,
+		"a string":      &struct{ Text string }{string(text)},
+		"JSON in a map": map[string]json.RawMessage{"a": text},
+		"numbers":       make([]float64, size/2),
+	} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := store.Set(t.Context(), Entry{ID: "a", Value: value})
+		runtime.ReadMemStats(&after)
+		wantError(t, name, err, ErrTooLarge, "MaxConfigBytes")
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > size/2 {
+			t.Errorf("%s: allocated %d bytes to reject %d", name, allocated, size)
+		}
+	}
 }

@@ -245,3 +245,30 @@ func TestSource_of_an_attempt_fails_with_its_own_error_or_at_its_timeout(t *test
 	wantError(t, "an error", get("fails", time.Hour), io.ErrUnexpectedEOF)
 	wantError(t, "a timeout", get("hangs", time.Millisecond), ErrSourceFailed, "has not returned within 1ms")
 }
+
+func TestSource_restores_a_reference_from_the_numbers_of_jsonb(t *testing.T) {
+	t.Parallel()
+	tiny := "0." + strings.Repeat("0", 99) + "1"
+	for _, test := range []struct {
+		saved, column string
+		want          error
+	}{
+		{saved: `{"a":1.5e-7,"b":"0.00000015"}`, column: `{"a": 0.00000015, "b": "0.00000015"}`},
+		{saved: `[-1e-7,1.5e+21,0.5]`, column: `[-0.0000001, 1500000000000000000000, 0.5]`},
+		{saved: `[1e-7,1500000000000000000000]`, column: `[0.0000001, 1500000000000000000000]`},
+		{saved: `[0.00000015]`, column: `[0.00000015]`},
+		{saved: `[1e-100,1e-100]`, column: "[" + tiny + ", " + tiny + "]"}, // only the column is over the limit
+		{saved: `[1.5e-7]`, column: `[0.00000016]`, want: ErrSourceMismatch},
+		{saved: `[1.5e-7]`, column: `[0.00000015000000000000000000001]`, want: ErrSourceMismatch},
+	} {
+		o := quiet()
+		o.MaxConfigBytes = 100
+		o.Source = SourceFunc(func(context.Context, Key) (Entry, error) { return Entry{Value: []byte(test.column)}, nil })
+		saved, err := NewConfig("a", "", []byte(test.saved))
+		must(t, err)
+		got, err := newStore(t, newClient(t, newServer(t)), o).Get(t.Context(), saved.Ref.Key())
+		if !errors.Is(err, test.want) || err == nil && string(got.JSON()) != test.saved {
+			t.Errorf("%s from %s: got %s, %v; want the error %v", test.saved, test.column, got.JSON(), err, test.want)
+		}
+	}
+}

@@ -37,7 +37,7 @@ func (s *Store) AddMetadata(ctx context.Context, name string, data []byte, ttl t
 // example "nx".
 func (s *Store) writeMetadata(ctx context.Context, op operation, name string, data []byte, ttl time.Duration, condition ...any) (bool, error) {
 	ttl, ttlErr := s.ttlOrDefault(ttl)
-	if err := errors.Join(ttlErr, checkID("metadata name", name), s.checkSize(data)); err != nil {
+	if err := errors.Join(ttlErr, checkID("metadata name", name), checkSize(len(data), s.settings.MaxConfigBytes)); err != nil {
 		return false, op.fail(err)
 	}
 

@@ -1,0 +1,207 @@
+package canonicaljson
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"reflect"
+	"strings"
+	"sync"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// Encoding and canonicalizing take many times the memory of a value. The functions of this file find values that are too
+// large before that.
+
+// Size returns the length of the canonical form of a JSON document, without allocating. The result for invalid JSON is
+// at most len(text).
+func Size(text []byte) (size int) {
+	isInString := false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			read, written := sizeOfEscape(text[i:])
+			i, size = i+read-1, size+written
+		case c == '"':
+			isInString = !isInString
+			size++
+		case isInString || c > ' ':
+			size++
+		}
+	}
+	return size
+}
+
+// sizeOfEscape returns the length of the escape at the start of text, and of what writer.escape makes of it.
+func sizeOfEscape(text []byte) (read, written int) {
+	if bytes.HasPrefix(text, []byte(`\/`)) {
+		return len(`\/`), len("/")
+	}
+	if len(text) < 2*unicodeEscapeBytes { // pad it, so that readRune stays in bounds even if it is cut off
+		var padded [2 * unicodeEscapeBytes]byte
+		copy(padded[:], text)
+		read, written = sizeOfEscape(padded[:])
+		return read, min(written, len(text))
+	}
+	if text[1] != 'u' {
+		return len(`\n`), len(`\n`)
+	}
+	w := writer{in: text}
+	r := w.readRune()
+	read = len(text) - len(w.in)
+	switch {
+	case strings.ContainsRune("\"\\\b\f\n\r\t", r):
+		return read, len(`\n`)
+	case r < ' ' || utf16.IsSurrogate(r):
+		return read, unicodeEscapeBytes
+	}
+	return read, utf8.RuneLen(r)
+}
+
+// MinSize returns a number of bytes that the canonical form of Marshal(v) has at least. It stops counting once it is
+// above limit.
+func MinSize(v any, limit int) int {
+	c := sizeCounter{limit: limit}
+	c.addAny(v, 0)
+	if c.mayHaveCycle {
+		return 0
+	}
+	return c.size
+}
+
+// maxCountedDepth is the depth at which MinSize gives up, and leaves it to Marshal to report a cycle.
+const maxCountedDepth = 200
+
+type sizeCounter struct {
+	size, limit  int
+	mayHaveCycle bool
+}
+
+func (c *sizeCounter) isDone(depth int) bool {
+	c.mayHaveCycle = c.mayHaveCycle || depth > maxCountedDepth
+	return c.mayHaveCycle || c.size > c.limit
+}
+
+// addAny counts the usual contents of an interface without reflection, which would allocate for each member of a map.
+func (c *sizeCounter) addAny(v any, depth int) {
+	switch v := v.(type) {
+	case string:
+		c.size += len(v) + len(`""`)
+	case map[string]any:
+		for name, member := range v {
+			if c.isDone(depth) {
+				return
+			}
+			c.size += len(name) + len(`"":`)
+			c.addAny(member, depth+1)
+		}
+	default:
+		c.add(reflect.ValueOf(v), depth)
+	}
+}
+
+func (c *sizeCounter) add(v reflect.Value, depth int) {
+	c.size++ // no value is shorter than one byte
+	if !v.IsValid() || v.IsZero() || c.isDone(depth) {
+		return
+	}
+	layout := layoutOf(v.Type())
+	switch kind := v.Kind(); {
+	case v.Type() == reflect.TypeFor[json.RawMessage]():
+		c.size += Size(v.Bytes()) - 1
+	case layout.isOpaque:
+	case kind == reflect.String, kind == reflect.Slice && layout.hasBytes:
+		c.size += v.Len() - 1 // a json.Number has no quotes
+	case kind == reflect.Interface, v.Type() == reflect.TypeFor[map[string]any]():
+		c.size--
+		c.addAny(v.Interface(), depth+1)
+	case kind == reflect.Pointer:
+		c.size--
+		c.add(v.Elem(), depth+1)
+	case kind == reflect.Struct:
+		for _, f := range layout.fields {
+			if field := v.Field(f.index); !f.omitsEmpty || !isEmpty(field) {
+				c.size += f.nameBytes
+				c.add(field, depth+1)
+			}
+		}
+	case kind == reflect.Slice, kind == reflect.Array:
+		for i := 0; i < v.Len() && !c.isDone(depth); i++ {
+			c.size += len(",")
+			c.add(v.Index(i), depth+1)
+		}
+	case kind == reflect.Map:
+		c.addMembers(v, depth)
+	}
+}
+
+func (c *sizeCounter) addMembers(v reflect.Value, depth int) {
+	key, member := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+	for members := v.MapRange(); members.Next() && !c.isDone(depth); {
+		key.SetIterKey(members)
+		member.SetIterValue(members)
+		c.size += len(`:,`)
+		c.add(key, depth+1)
+		c.add(member, depth+1)
+	}
+}
+
+// isEmpty reports whether the tag omitempty could leave out a field.
+func isEmpty(v reflect.Value) bool {
+	kind := v.Kind()
+	return v.IsZero() || (kind == reflect.Slice || kind == reflect.Map) && v.Len() == 0
+}
+
+// layout is what MinSize needs to know of a type.
+type layout struct {
+	isOpaque bool // a method or protojson encodes it
+	hasBytes bool // it is a []byte
+	fields   []countedField
+}
+
+var layouts sync.Map // reflect.Type -> *layout
+
+func layoutOf(t reflect.Type) *layout {
+	if known, ok := layouts.Load(t); ok {
+		return known.(*layout) //nolint:errcheck // the map has no other values
+	}
+	l := &layout{
+		isOpaque: MarshalsItself(t) || t.Implements(protoMessage) || t.Kind() == reflect.Interface && t.NumMethod() > 0,
+		hasBytes: t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[byte](),
+	}
+	if t.Kind() == reflect.Struct {
+		l.fields = countedFields(t)
+	}
+	layouts.Store(t, l)
+	return l
+}
+
+// countedField is a field of a struct that is certainly encoded, unless it is empty.
+type countedField struct {
+	index      int
+	nameBytes  int // with the quotes, the colon and the comma
+	omitsEmpty bool
+}
+
+// countedFields leaves out embedded fields, which others can hide, fields with the same name, and fields with other
+// options than omitempty, such as omitzero.
+func countedFields(t reflect.Type) (fields []countedField) {
+	nameOf := func(field reflect.StructField) (name, options string) {
+		name, options, _ = strings.Cut(field.Tag.Get("json"), ",")
+		return cmp.Or(name, field.Name), options
+	}
+	uses := make(map[string]int)
+	for field := range t.Fields() {
+		name, _ := nameOf(field)
+		uses[name]++
+	}
+	for field := range t.Fields() {
+		name, options := nameOf(field)
+		if isEncoded(field) && !field.Anonymous && uses[name] == 1 && (options == "" || options == "omitempty") {
+			nameBytes := min(len(name), len(field.Name)) + len(`"":,`) // encoding/json ignores an invalid name in a tag
+			fields = append(fields, countedField{index: field.Index[0], nameBytes: nameBytes, omitsEmpty: options != ""})
+		}
+	}
+	return fields
+}
