@@ -66,10 +66,23 @@ func (o *Options) fillFromURL() (redisurl.Target, error) {
 	if o.PasswordFile == "" {
 		o.Password = cmp.Or(o.Password, target.Password)
 	}
+	var masterErr error
 	if target.Kind == redisurl.Sentinel {
-		target.Name = cmp.Or(o.SentinelMaster, target.Name)
+		target.Name, masterErr = o.masterOf(target)
 	}
-	return target, errors.Join(o.validatePool(), paramsErr, o.validateLogin(target), o.TLS.validate(target))
+	return target, errors.Join(o.validatePool(), paramsErr, masterErr, o.validateLogin(target), o.TLS.validate(target))
+}
+
+// masterOf returns the name of the master that the sentinels watch. It fails if SentinelMaster would replace a number
+// that is meant as the database.
+func (o Options) masterOf(target redisurl.Target) (string, error) {
+	name := cmp.Or(o.SentinelMaster, target.Name)
+	database, err := strconv.Atoi(target.Name)
+	if err != nil || database == 0 || target.HasDB || name == target.Name {
+		return name, nil
+	}
+	return name, invalid("URL ends in /%d, which a Sentinel URL takes for the master's name; end it in /%.60s/%[1]d for database %[1]d, "+
+		"or in /%.60[2]s/0 to keep the data and locks that the plugin has stored with this URL", database, url.PathEscape(name))
 }
 
 // fillFromParams fills unset fields from the parameters of the URL. It parses them in the same way as environment

@@ -208,3 +208,43 @@ func TestOptionsFromEnv_turns_TLS_on_for_Compozys_variable(t *testing.T) {
 		}
 	}
 }
+
+func TestOptionsFromEnv_rejects_a_REDIS_DB_that_is_meant_for_REDIS_URL(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		inCode, url, database string
+		isRejected            bool
+	}{
+		{url: "redis://h", database: "3", isRejected: true},
+		{url: "redis://h/", database: "10", isRejected: true},
+		{url: "redis+sentinel://h/main", database: "3", isRejected: true},
+		{url: "unix:///redis.sock", database: "3", isRejected: true},
+		{inCode: "redis://h", url: "redis://h", database: "3", isRejected: true},
+		{url: "redis://h", database: "0"},
+		{url: "redis://h"},
+		{url: "redis://h/0", database: "3"},
+		{url: "redis://h?db=1", database: "3"},
+		{url: "embedded://", database: "3"},
+		{inCode: "redis://other", url: "redis://h", database: "3"},
+	} {
+		_, err := OptionsFromEnv(Options{URL: test.inCode}, env(map[string]string{"REDIS_URL": test.url, "REDIS_DB": test.database}))
+		if test.isRejected {
+			wantError(t, fmt.Sprintf("%+v", test), err, ErrInvalidOptions, "REDIS_DB", "put the number into REDIS_URL")
+		} else if err != nil {
+			t.Errorf("%+v: got %v; want no error", test, err)
+		}
+	}
+}
+
+func TestSentinelMaster_does_not_replace_the_number_of_a_database(t *testing.T) {
+	t.Parallel()
+	for _, path := range []string{"/3", "/3/"} {
+		err := Options{URL: "redis+sentinel://h" + path, SentinelMaster: "main"}.Validate()
+		wantError(t, path, err, ErrInvalidOptions, "/main/3 for database 3", "/main/0")
+	}
+	for path, master := range map[string]string{"": "main", "/0": "main", "/old": "main", "/old/3": "main", "/3?db=1": "main", "/3": "3"} {
+		if err := (Options{URL: "redis+sentinel://h" + path, SentinelMaster: master}).Validate(); err != nil {
+			t.Errorf("%q with the master %s: got %v; want no error", path, master, err)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -29,6 +30,7 @@ type Target struct {
 	Addrs              []string // host:port, or the path of the unix socket
 	Name               string   // the name of the master that the sentinels watch, or of the embedded Redis
 	DB                 int
+	HasDB              bool // the URL names a database, which may be 0
 	Username, Password string
 	Params             url.Values // the query parameters, except for db
 }
@@ -59,6 +61,7 @@ var (
 	errHost     = errors.New("URL has a host that is not like localhost, localhost:6379 or [::1]:6379")
 	errHosts    = errors.New("URL has several hosts; use redis+cluster:// or redis+sentinel:// for them")
 	errPath     = errors.New("URL needs the absolute path of the socket, for example unix:///run/redis.sock")
+	errAt       = errors.New("URL seems to have an @ in a parameter, so its host is ambiguous; write %40 for that @, or %3F for a ? in the password")
 	errDatabase = errors.New("URL has a database that is not a number, or not 0 on a Redis Cluster")
 )
 
@@ -70,6 +73,32 @@ func Parse(raw string) (Target, error) {
 	if !known {
 		return Target{}, errScheme
 	}
+	if hasAtInQuery(s, rest) {
+		return Target{}, errAt
+	}
+	return parse(s, rest)
+}
+
+// parameterName matches a query that has a name like those of real parameters.
+var parameterName = regexp.MustCompile(`(?i)(^|&)(db|[a-z_]{3,})=`)
+
+// hasAtInQuery reports whether the last @ of a URL can be in its query, as in host/0?client_name=api@eu. That @ would be
+// taken for the end of a password, and all data would go to the host eu. But a password may contain @, ? and = too. So
+// a query counts only if it follows a valid address, and either that has a port, or the query has a plausible name.
+func hasAtInQuery(s scheme, text string) bool {
+	text = text[:max(strings.LastIndexByte(text, '@'), 0)]
+	for hasMore := true; hasMore; _, text, hasMore = strings.Cut(text, "@") {
+		address, query, _ := strings.Cut(text, "?")
+		isPlausible := parameterName.MatchString(query) || strings.Contains(address, ":") && strings.Contains(query, "=")
+		if _, err := parse(s, address); isPlausible && err == nil && !strings.Contains(address, "@") {
+			return true
+		}
+	}
+	return false
+}
+
+// parse parses what follows the scheme.
+func parse(s scheme, rest string) (Target, error) {
 	p, err := split(rest)
 	if err != nil {
 		return Target{}, err
@@ -93,9 +122,10 @@ func Parse(raw string) (Target, error) {
 		return Target{}, err
 	}
 
-	database = cmp.Or(t.Params.Get("db"), strings.Trim(database, "/"), "0")
+	database = cmp.Or(t.Params.Get("db"), strings.Trim(database, "/"))
 	t.Params.Del("db")
-	t.DB, err = parseDatabase(database, t.Kind)
+	t.HasDB = database != ""
+	t.DB, err = parseDatabase(cmp.Or(database, "0"), t.Kind)
 	if err != nil {
 		return Target{}, err
 	}
