@@ -72,7 +72,7 @@ func TestList_counts_no_waiters_of_another_database(t *testing.T) {
 	server := redistest.Start(t)
 	holding := func(database int) *Manager {
 		options := server.Options()
-		options.DB = database
+		options.Dialer = redistest.DialInDatabase(database) // so only the server knows it
 		client := redis.NewClient(options)
 		t.Cleanup(func() { _ = client.Close() })
 		m := openOn(t, longLeases, client)

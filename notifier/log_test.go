@@ -192,7 +192,7 @@ func TestAppend_makes_the_same_snapshot_however_events_are_batched(t *testing.T)
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := &eventLog{client: client, space: space, length: 100, tasks: 100, retention: time.Hour}
+	log := &eventLog{client: client, space: space, mark: markOf(client, "n"), length: 100, tasks: 100, retention: time.Hour}
 	snapshotAfter := func(workflowID string, entries []*entry, batchSize int) ([]redis.Z, map[string]string) {
 		for some := range slices.Chunk(entries, batchSize) {
 			if err := log.append(t.Context(), []*batch{{workflowID: workflowID, entries: some}})[0].err; err != nil {

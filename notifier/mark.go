@@ -1,9 +1,13 @@
 package notifier
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/base32"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -17,20 +21,59 @@ import (
 // Releases up to 1.0.1 write no mark, and only compare sources with each other.
 type mark struct {
 	namespace string // a hash of the namespace of the keys
-	database  string // "" if the client does not show it
+	client    redis.UniversalClient
+	database  atomic.Pointer[string] // "" if it is unknown; from the client's options until the server has told
+
+	isFinal  atomic.Bool // the database stays as it is
+	asking   sync.Mutex  // guards the fields below, and is held during the request, so that all callers get its result
+	failures int
+	askAt    time.Time
 }
 
-func markOf(client redis.UniversalClient, namespace string) mark {
+const (
+	// askTimeout bounds the delay of events if the server does not respond to the question for its database.
+	askTimeout = time.Second
+	// After a failure, the time until the next question doubles from minAskInterval, maxAskDoublings times: up to 51 s.
+	minAskInterval  = 100 * time.Millisecond
+	maxAskDoublings = 9
+)
+
+func markOf(client redis.UniversalClient, namespace string) *mark {
 	sum := sha256.Sum256([]byte(namespace))
-	return mark{namespace: base32.StdEncoding.EncodeToString(sum[:5]), database: redisdial.DatabaseOf(client)}
+	m := &mark{namespace: base32.StdEncoding.EncodeToString(sum[:5]), client: client}
+	m.database.Store(new(redisdial.DatabaseOf(client)))
+	return m
+}
+
+// learnDatabase asks the server for the database, unless that is known. Call it before using the mark.
+func (m *mark) learnDatabase(ctx context.Context) {
+	if m.isFinal.Load() {
+		return
+	}
+	m.asking.Lock()
+	defer m.asking.Unlock()
+	if m.isFinal.Load() || time.Now().Before(m.askAt) {
+		return
+	}
+	bounded, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	database, isFinal := redisdial.AskDatabase(bounded, m.client)
+	m.database.Store(&database)
+	m.isFinal.Store(isFinal)
+	if !isFinal && ctx.Err() == nil {
+		m.askAt = time.Now().Add(minAskInterval << min(m.failures, maxAskDoublings))
+		m.failures++
+	}
 }
 
 // addTo returns a source with the mark.
-func (m mark) addTo(source string) string { return m.namespace + "." + m.database + "." + source }
+func (m *mark) addTo(source string) string {
+	return m.namespace + "." + *m.database.Load() + "." + source
+}
 
 // isForeign reports whether a pub/sub message is certainly from another namespace or database. A message without a mark
 // counts as ours. It does not decode the message, because it runs on the goroutine that receives for all subscriptions.
-func (m mark) isForeign(payload string) bool {
+func (m *mark) isForeign(payload string) bool {
 	const field = `"source":"`
 	at := strings.LastIndex(payload, field) // the event's data comes first, and may have such a field too
 	if at < 0 {
@@ -42,6 +85,7 @@ func (m mark) isForeign(payload string) bool {
 	if !hasMark {
 		return false
 	}
-	knowsBothDatabases := database != "" && m.database != ""
-	return namespace != m.namespace || knowsBothDatabases && database != m.database
+	ours := *m.database.Load()
+	knowsBothDatabases := database != "" && ours != ""
+	return namespace != m.namespace || knowsBothDatabases && database != ours
 }

@@ -18,7 +18,8 @@ func TestMark_never_changes(t *testing.T) {
 
 func TestMark_takes_only_another_mark_for_foreign(t *testing.T) {
 	t.Parallel()
-	ours := mark{namespace: "OURS", database: "1"}
+	ours := &mark{namespace: "OURS"}
+	ours.database.Store(new("1"))
 	for name, test := range map[string]struct {
 		source, data string
 		isForeign    bool

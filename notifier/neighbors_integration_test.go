@@ -61,6 +61,12 @@ func inDatabase(t *testing.T, server *redistest.Server, number int) *redis.Clien
 	return clientWith(t, server, func(o *redis.Options) { o.DB = number })
 }
 
+// behindProxy returns a client whose connections have selected a database before the client gets them.
+func behindProxy(t *testing.T, server *redistest.Server, number int) *redis.Client {
+	t.Helper()
+	return clientWith(t, server, func(o *redis.Options) { o.Dialer = redistest.DialInDatabase(number) })
+}
+
 // hidingOptions is a program's wrapper of a client.
 type hidingOptions struct{ redis.UniversalClient }
 
@@ -74,11 +80,14 @@ func besideNeighbors(t *testing.T, withSharded bool, test func(t *testing.T, our
 	server := redistest.Shared(t)
 	first, second := inDatabase(t, server, 0), inDatabase(t, server, 1)
 	for name, pair := range map[string][2]deployment{
-		"another namespace":         {{client: first}, {client: first, namespace: ":other"}},
-		"another database":          {{client: first}, {client: second}},
-		"a wrapped client":          {{client: hidingOptions{first}}, {client: first, namespace: ":other"}},
-		"a Cluster":                 {{client: cluster}, {client: cluster, namespace: ":other"}},
-		"a Cluster, sharded events": {{client: cluster, sharded: true}, {client: cluster, sharded: true, namespace: ":other"}},
+		"another namespace":            {{client: first}, {client: first, namespace: ":other"}},
+		"another database":             {{client: first}, {client: second}},
+		"ours behind a proxy":          {{client: behindProxy(t, server, 1)}, {client: first}},
+		"theirs behind a proxy":        {{client: first}, {client: behindProxy(t, server, 1)}},
+		"wrapped, in another database": {{client: hidingOptions{first}}, {client: hidingOptions{second}}},
+		"a wrapped client":             {{client: hidingOptions{first}}, {client: first, namespace: ":other"}},
+		"a Cluster":                    {{client: cluster}, {client: cluster, namespace: ":other"}},
+		"a Cluster, sharded events":    {{client: cluster, sharded: true}, {client: cluster, sharded: true, namespace: ":other"}},
 	} {
 		if pair[0].sharded && !withSharded {
 			continue
@@ -218,6 +227,7 @@ func TestSubscription_gets_the_messages_of_each_kind_of_client_of_its_deployment
 	clients := map[string]redis.UniversalClient{
 		"plain":   plain,
 		"wrapped": hidingOptions{plain},
+		"proxied": behindProxy(t, server, 3),
 		"selecting": clientWith(t, server, func(o *redis.Options) {
 			o.OnConnect = func(ctx context.Context, conn *redis.Conn) error { return conn.Select(ctx, 3).Err() }
 		}),

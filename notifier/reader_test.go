@@ -80,6 +80,7 @@ func (d *distantRedis) subscribe(t *testing.T, count int) (*Hub, []*Subscription
 	t.Cleanup(func() { _ = client.Close() })
 	client.AddHook(redistest.OnPipeline(d.read))
 	h := openHub(t, client, SubscriberOptions{})
+	h.log.mark.isFinal.Store(true) // asking for the database would need a second connection
 	all := make([]*Subscription, count)
 	for i := range all {
 		all[i] = mustSubscribe(t, h, strconv.Itoa(i))

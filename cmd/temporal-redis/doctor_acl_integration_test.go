@@ -236,8 +236,8 @@ func wantOnlyCommandsThatDoctorChecks(t *testing.T, server *redistest.Server) {
 		known = append(known, "mset", "msetnx")
 	}
 	// The client sends these at the start, other checks try them, or the test itself uses them.
-	// Naming a connection is optional for a blocking wait.
-	known = append(known, "hello", "ping", "info", "publish", "subscribe", "unsubscribe", "client|setname", "client|setinfo", "command|info",
+	// Naming a connection is optional for a blocking wait, and so is asking for its database.
+	known = append(known, "hello", "ping", "info", "publish", "subscribe", "unsubscribe", "client|setname", "client|setinfo", "client|info", "command|info",
 		"config|get", "acl|log")
 	for name := range used["Commandstats"] {
 		name = strings.TrimPrefix(name, "cmdstat_")
