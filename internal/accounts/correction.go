@@ -166,8 +166,8 @@ func (c correction) correctBuckets(s, granted *state) (v verdict) {
 		}
 		o := observation{
 			ReportedLimit: l, status: c.status, isRejected: c.isRejection, retryAfter: c.retryAfter.Seconds(), maxWait: c.maxWait.Seconds(),
-			isUncharged: c.grant == nil, cost: c.cost, granted: granted.Buckets[l.Name], takenSince: s.Taken.since(granted.Taken),
-			sentAt: sentAt, arrivedAt: arrivedAt, now: s.Clock,
+			isRetry: c.earlier > 0, isUncharged: c.grant == nil, cost: c.cost, granted: granted.Buckets[l.Name], takenSince: s.Taken.since(granted.Taken),
+			sentAt: sentAt, arrivedAt: arrivedAt, now: s.Clock, pause: s.Pause,
 		}
 		b, explainsRejection := o.correct(b)
 		b.IsUnitless, b.HasOnlyRemaining, b.Unreported = !l.NamesUnit, l.HasOnlyRemaining(), 0

@@ -55,6 +55,7 @@
 //     longer if the reset is a rounded date. A window whose reset is always one second away reopens each second.
 //   - A reset that moves with each request, such as "an hour from now", belongs to a token bucket. If a reset is
 //     beyond MaxWait and a whole number of minutes away, requests first wait for only 5 s, to see whether it moves.
+//   - A Retry-After that is earlier than the reset allows gets one try. If that is rejected too, the reset decides.
 //   - A remaining count that has always been 0 may be wrong, so requests wait for it only after a rejection.
 //
 // # Paths with different limits

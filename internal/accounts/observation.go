@@ -31,8 +31,10 @@ type observation struct {
 	limitheader.ReportedLimit
 	status     int
 	isRejected bool
+	isRetry    bool // The request was rejected before.
 	retryAfter float64
 	maxWait    float64
+	pause      float64 // pause is the rest of the account's pause, before this response.
 
 	isUncharged bool   // The request was charged to another account, so this bucket has not counted it.
 	cost        cost   // cost is the estimated cost of the request.
@@ -82,6 +84,11 @@ func (o observation) explainsRejection() bool {
 	return o.isRejected && o.Remaining < o.need() && (o.Limit == 0 || o.need() <= o.Limit)
 }
 
+// wasProbe reports whether the request was sent although the bucket was empty, because the bucket had expired.
+func (o observation) wasProbe() bool {
+	return o.granted.TTLSeconds == 0 && o.granted.Left < o.need()
+}
+
 // isTooLarge reports whether the request was rejected because it costs more than the whole limit. The cost is only an
 // estimate, so isTooLarge also requires that at least 80 % of the limit remained.
 func (o observation) isTooLarge() bool {
@@ -108,12 +115,14 @@ func (o observation) correct(b bucket) (_ bucket, explainsRejection bool) {
 	b.IsEnforced = b.IsEnforced || o.explainsRejection()
 	b.MaxResetSeconds = max(b.MaxResetSeconds, o.Reset.Seconds)
 	b.Window = cmp.Or(o.WindowSeconds, b.Window)
+	before := b
 	kind := o.kindOf(b, isNew)
 	if kind == window {
 		b = o.asWindow(b)
 	} else {
 		b = o.asRefilling(b, kind)
 	}
+	b = o.withRetryAfter(b, before)
 	b.Peak = max(b.Peak, o.Remaining)
 	if o.contradicts(b) {
 		// The provider does not enforce this limit. So the bucket delays no request, until a response reports a
@@ -282,13 +291,12 @@ func (o observation) asWindow(b bucket) bucket {
 		isSame = false
 	}
 	left := max(o.Remaining-o.takenSince[o.Unit], 0)
-	wasProbe := o.granted.TTLSeconds == 0 && o.granted.Left < o.need()
 	switch {
 	case !isSame:
 		b.ResetAt, b.Seen, b.Left, b.TTLSeconds, b.IsClosed = o.resetAt(), o.Remaining, left, 0, false
 	case o.isUncharged:
 		b.Seen, b.Left = min(b.Seen, o.Remaining), min(max(b.Left-o.cost[o.Unit], 0), o.Remaining)
-	case wasProbe:
+	case o.wasProbe():
 		// The request was sent although the bucket was empty, to find out what remains. The bucket may have subtracted
 		// more than the provider did, so accept the provider's remaining count even if it is higher.
 		b.Seen, b.Left, b.TTLSeconds, b.IsClosed = o.Remaining, left, 0, false
@@ -358,6 +366,26 @@ func (o observation) asRefilling(b bucket, k kind) bucket {
 	b.Kind, b.Rate, b.IsClosed = k, max(rate, 1/maxWindowSeconds), false
 	b.Left, b.Seen = o.level(b), o.Remaining
 	b.TTLSeconds, b.ResetAt = o.maxWait, o.resetAt()
+	return b
+}
+
+// withRetryAfter makes the bucket expire at a rejection's Retry-After, if the reset would hold the request for longer. For
+// example, a sliding limit has room for one request in 2 s, and is completely free in an hour.
+//
+// Retry-After gets one try. The reset decides again if a retry is then rejected, or if another response has renewed the
+// expired bucket in the meantime. before is the bucket without this response.
+func (o observation) withRetryAfter(b, before bucket) bucket {
+	hasHadItsTry := o.granted.Size > 0 && o.wasProbe() && (o.isRetry || before.TTLSeconds > 0)
+	isHeldLonger := b.delay(maxUrgentPriority+1, o.cost, cost{}) > o.retryAfter+resetToleranceSeconds
+	// The account's pause lasts for Retry-After too. So a bucket that expires within the pause is waiting for that try,
+	// and the responses to other requests that were in flight must not renew it.
+	awaitsTry := before.Kind != window && before.TTLSeconds > 0 && before.TTLSeconds <= o.pause+timerSlackSeconds
+	switch {
+	case o.explainsRejection() && o.retryAfter > 0 && isHeldLonger && !hasHadItsTry:
+		b.TTLSeconds, b.IsClosed = max(o.arrivedAt+o.retryAfter-o.now, 0), false
+	case awaitsTry:
+		b.TTLSeconds, b.IsClosed = min(b.TTLSeconds, o.pause), false
+	}
 	return b
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -271,4 +272,58 @@ func TestLimit_whose_reset_is_always_an_hour_away_refills(t *testing.T) {
 		"used up slowly":     {lasts: 2 * minutes, callers: 1, latency: 0.5, limiter: nearlyEmpty, allowance: 140, used: 0.9, rejected: 0.05},
 		"with slower calls":  {lasts: 2 * minutes, callers: 3, latency: 1, limiter: nearlyEmpty, runs: 4, allowance: 140, used: 0.9, rejected: 0.05},
 	})
+}
+
+// distantResets are the headers of sliding limits that are used up, and completely free in an hour.
+var distantResets = map[string][]string{
+	"RateLimit":   {`RateLimit: "hour";r=0;t=3590`},
+	"X-RateLimit": spelledOut("X-RateLimit-{Limit,Remaining,Reset}: 20, 0, 3590"),
+	"a unit":      spelledOut("x-ratelimit-{limit,remaining,reset}-requests: 20, 0, 59m50s"),
+}
+
+func TestRetryAfter_overrules_a_later_reset_once(t *testing.T) {
+	for name, headers := range distantResets {
+		rejection := status(429, append([]string{"Retry-After: 2"}, headers...)...)
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				s.script(rejection, rejection)
+				_, _ = s.outcome(request(s.a.activity(s.Context(), normal), "a", 10))
+				sent := s.arrivals()
+				if len(sent) < 2 {
+					t.Fatalf("got %d requests; want a retry", len(sent))
+				}
+				s.wantAbout("the first retry", sent[1].at, 2*time.Second)
+				if len(sent) > 2 && sent[2].at < time.Minute {
+					t.Errorf("the second retry came after %v; want a backoff of minutes", sent[2].at)
+				}
+			})
+		})
+	}
+}
+
+func TestRetryAfter_outlasts_the_response_to_an_earlier_request(t *testing.T) {
+	for name, headers := range distantResets {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s *scene) {
+				var requests atomic.Int32
+				s.transport.Base = roundTripper(func(*http.Request) (*http.Response, error) {
+					switch requests.Add(1) {
+					case 1: // uses up the limit, and responds after the rejection
+						pass(time.Second)
+					case 2:
+						return status(429, append([]string{"Retry-After: 2"}, headers...)...).response(), nil
+					}
+					return status(200, headers...).response(), nil
+				})
+				var slow sync.WaitGroup
+				slow.Go(func() { s.get(s.a, "/a") })
+				pass(500 * time.Millisecond)
+				if got := s.get(s.b, "/a"); got != "body of 200" {
+					t.Errorf("got %q; want a success", got)
+				}
+				s.wantAbout("the retry", time.Since(s.start), 2500*time.Millisecond)
+				slow.Wait()
+			})
+		})
+	}
 }
