@@ -46,6 +46,7 @@ func (c comparison) compareConfigs(ctx context.Context, entries []entry) error {
 		config, found := stored[keys[i]]
 		result := resultOf(e, found, config.Ref.Digest == wanted[i].Ref.Digest)
 		c.report.countConfigs(result)
+		c.report.name(e.key, result)
 		if err := c.addToBudget(ctx, e, wanted[i].JSON(), result); err != nil {
 			return err
 		}
@@ -63,6 +64,7 @@ func (c comparison) compareMetadata(ctx context.Context, name string, e entry) e
 	}
 	result := resultOf(e, err == nil, bytes.Equal(stored, e.value))
 	c.report.countMetadata(result)
+	c.report.name(e.key, result)
 	return c.addToBudget(ctx, e, e.value, result)
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -126,6 +127,51 @@ func TestVerify_counts_configs_and_metadata_that_differ(t *testing.T) {
 	got := startWithNewerEntries(t).migrate("--json", "--verify", writeOldStore(t)).report()
 	wantCounts(t, "configs", got.Configs, counts{Copied: 2, Skipped: 1, Same: 2, Different: 1})
 	wantCounts(t, "metadata", got.Metadata, counts{Copied: 1, Skipped: 1, Same: 1, Different: 1})
+}
+
+func TestVerify_names_the_entries_that_differ(t *testing.T) {
+	t.Parallel()
+	redis, dir := startWithNewerEntries(t), writeOldStore(t)
+	keys := redis.migrate("--json", "--verify", dir).report().DifferentKeys
+	if len(keys) != 2 || keys[0] != basic || !strings.HasPrefix(keys[1], metadataPrefix) {
+		t.Errorf("got the keys %q; want the config and the metadata", keys)
+	}
+	for _, flag := range []string{"--verify", "--dry-run"} {
+		redis.migrate(flag, dir).wantStdout(fmt.Sprintf("different %q", basic))
+	}
+}
+
+func TestReport_names_a_hundred_keys_of_each_sort(t *testing.T) {
+	t.Parallel()
+	r := newReport(io.Discard, unknownTotal)
+	for i := range maxNamed + 2 {
+		for _, result := range []counts{{Same: 1}, {Different: 1}, {Missing: 1}} {
+			r.countConfigs(result)
+			r.name(numberedID(i), result)
+		}
+	}
+	var verified, planned strings.Builder
+	must(t, r.write(&verified, settings{verify: true}))
+	wantText(t, verified.String(), fmt.Sprintf("different %q\ndifferent 2 more\nmissing   %q\n", numberedID(maxNamed-1), numberedID(0)))
+	wantText(t, verified.String(), "missing   2 more")
+	must(t, r.write(&planned, settings{dryRun: true}))
+	if strings.Contains(planned.String(), "missing") {
+		t.Errorf("a dry run reports %s; want no missing keys", &planned)
+	}
+}
+
+func TestVerify_reports_what_it_has_compared(t *testing.T) {
+	t.Parallel()
+	redis, _ := startEmbedded(t)
+	dir := writeMany(t, 3)
+	redis.migrate("--verify", dir).wantStdout("compared  Redis with 3 entries of the store's directory\n")
+	redis.migrate("--verify", "--newest", "2", dir).wantStdout("with 2 entries (--newest 2) of")
+	ofBackup := redis.migrateWithInput(bytes.NewReader(writeBackup(t, dir)), "--json", "--verify", "-").report().Compared
+	wantText(t, ofBackup, "3 entries of the backup")
+	wantText(t, ofBackup, "only --verify with the store's directory shows that nothing is missing")
+	if got := redis.migrate("--json", dir).report().Compared; got != "" {
+		t.Errorf("without --verify, got %q; want nothing", got)
+	}
 }
 
 func TestOnConflict_fails(t *testing.T) {

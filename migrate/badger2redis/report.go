@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -46,17 +47,22 @@ type rejection struct {
 	Reason string `json:"reason"`
 }
 
-// maxRejections is how many rejected entries the report names.
-const maxRejections = 100
+// maxNamed is how many entries the report names of each sort: rejected, different and missing ones.
+const maxNamed = 100
 
 // report is the result of a migration, and shows its progress.
 type report struct {
 	Configs    counts      `json:"configs"`
 	Metadata   counts      `json:"metadata"`
 	Rejected   int         `json:"rejected"`
-	Rejections []rejection `json:"rejections"` // the first maxRejections
+	Rejections []rejection `json:"rejections"` // the first maxNamed
 	Seconds    float64     `json:"seconds"`
 	Memory     int64       `json:"peak_memory_bytes"` // 0 if unknown
+
+	// These fields are set if Redis was compared with the source. Each list has up to maxNamed keys, as Badger has them.
+	Compared      string   `json:"compared,omitempty"` // a sentence about what the comparison shows
+	DifferentKeys []string `json:"different_keys,omitempty"`
+	MissingKeys   []string `json:"missing_keys,omitempty"` // not in a dry run, which has copied nothing
 
 	Masters []masterBudget `json:"masters,omitempty"` // only in a dry run
 
@@ -116,12 +122,39 @@ func (r *report) countMetadata(more counts) {
 	r.Metadata.add(more)
 }
 
+// name records the key of an entry that was compared, unless Redis has the same content.
+func (r *report) name(key string, result counts) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if result.Different > 0 && len(r.DifferentKeys) < maxNamed {
+		r.DifferentKeys = append(r.DifferentKeys, key)
+	}
+	if result.Missing > 0 && len(r.MissingKeys) < maxNamed {
+		r.MissingKeys = append(r.MissingKeys, key)
+	}
+}
+
+// describeComparison states what a complete comparison with a source has shown.
+func (r *report) describeComparison(from *source, s settings) {
+	all := r.Configs
+	all.add(r.Metadata)
+	entries := fmt.Sprintf("Redis with %d entries", all.Same+all.Different+all.Missing)
+	if s.newest > 0 {
+		entries += fmt.Sprintf(" (--newest %d)", s.newest)
+	}
+	r.Compared = entries + " of the store's directory"
+	if from.isBackup {
+		r.Compared = entries + " of the backup. A backup has no end mark, so it may be truncated: " +
+			"only --verify with the store's directory shows that nothing is missing"
+	}
+}
+
 // reject records an entry that cannot be copied.
 func (r *report) reject(key string, reason error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.Rejected++
-	if len(r.Rejections) < maxRejections {
+	if len(r.Rejections) < maxNamed {
 		r.Rejections = append(r.Rejections, rejection{Key: key, Reason: reason.Error()})
 	}
 }
@@ -148,6 +181,11 @@ func (r *report) needsAttention(s settings) bool {
 
 // write prints the report as text or as JSON.
 func (r *report) write(w io.Writer, s settings) error {
+	slices.Sort(r.DifferentKeys)
+	slices.Sort(r.MissingKeys)
+	if s.dryRun {
+		r.MissingKeys = nil
+	}
 	if s.json {
 		encoder := json.NewEncoder(w)
 		encoder.SetIndent("", "  ")
@@ -156,6 +194,11 @@ func (r *report) write(w io.Writer, s settings) error {
 
 	r.Configs.write(w, "configs", s)
 	r.Metadata.write(w, "metadata", s)
+	if r.Compared != "" {
+		_, _ = fmt.Fprintf(w, "compared  %s\n", r.Compared)
+	}
+	writeKeys(w, "different", r.DifferentKeys, r.Configs.Different+r.Metadata.Different)
+	writeKeys(w, "missing", r.MissingKeys, r.Configs.Missing+r.Metadata.Missing)
 	for _, master := range r.Masters {
 		_, _ = fmt.Fprintf(w, "memory    %s\n", master)
 	}
@@ -167,6 +210,16 @@ func (r *report) write(w io.Writer, s settings) error {
 	}
 	_, _ = fmt.Fprintf(w, "%d entries in %.1f s, peak memory %d MB\n", r.done, r.Seconds, r.Memory>>20)
 	return nil
+}
+
+// writeKeys prints a line for each key, and one for those of the total that the report does not name.
+func writeKeys(w io.Writer, sort string, keys []string, total int) {
+	for _, key := range keys {
+		_, _ = fmt.Fprintf(w, "%-9s %q\n", sort, key)
+	}
+	if more := total - len(keys); more > 0 && len(keys) > 0 {
+		_, _ = fmt.Fprintf(w, "%-9s %d more\n", sort, more)
+	}
 }
 
 // write prints the lines of one kind of entries.
