@@ -83,103 +83,133 @@ func (c *sizeCounter) isDone(depth int) bool {
 	return c.mayHaveCycle || c.size > c.limit
 }
 
-// addAny counts the usual contents of an interface without reflection, which would allocate for each member of a map.
+// addAny counts the usual contents of an interface without reflection, because each save runs it.
 func (c *sizeCounter) addAny(v any, depth int) {
 	switch v := v.(type) {
+	case nil, bool, float64, int:
+		c.size++
 	case string:
 		c.size += len(v) + len(`""`)
+	case []any:
+		for i := 0; i < len(v) && !c.isDone(depth); i++ {
+			c.size += len(",")
+			c.addAny(v[i], depth+1)
+		}
 	case map[string]any:
 		for name, member := range v {
 			if c.isDone(depth) {
 				return
 			}
-			c.size += len(name) + len(`"":`)
+			c.size += len(name) + len(`"":,`)
 			c.addAny(member, depth+1)
 		}
 	default:
-		c.add(reflect.ValueOf(v), depth)
+		c.add(reflect.ValueOf(v), layoutOf(reflect.TypeOf(v)), depth)
 	}
 }
 
-func (c *sizeCounter) add(v reflect.Value, depth int) {
-	c.size++ // no value is shorter than one byte
-	if !v.IsValid() || v.IsZero() || c.isDone(depth) {
-		return
-	}
-	layout := layoutOf(v.Type())
+func (c *sizeCounter) add(v reflect.Value, l *layout, depth int) {
 	switch kind := v.Kind(); {
-	case v.Type() == reflect.TypeFor[json.RawMessage]():
-		c.size += Size(v.Bytes()) - 1
-	case layout.isOpaque:
-	case kind == reflect.String, kind == reflect.Slice && layout.hasBytes:
-		c.size += v.Len() - 1 // a json.Number has no quotes
-	case kind == reflect.Interface, v.Type() == reflect.TypeFor[map[string]any]():
-		c.size--
+	case c.isDone(depth):
+	case l.isRaw:
+		c.size += Size(v.Bytes())
+	case l.isOpaque: // as the key of a map it may be empty
+	case l.isText:
+		c.size += v.Len() // without quotes, which a json.Number lacks
+	case l.isUntyped:
 		c.addAny(v.Interface(), depth+1)
-	case kind == reflect.Pointer:
-		c.size--
-		c.add(v.Elem(), depth+1)
+	case kind == reflect.Pointer && !v.IsNil():
+		c.add(v.Elem(), l.element, depth+1)
 	case kind == reflect.Struct:
-		for _, f := range layout.fields {
+		for _, f := range l.fields {
 			if field := v.Field(f.index); !f.omitsEmpty || !isEmpty(field) {
 				c.size += f.nameBytes
-				c.add(field, depth+1)
+				c.add(field, f.layout, depth+1)
 			}
 		}
 	case kind == reflect.Slice, kind == reflect.Array:
 		for i := 0; i < v.Len() && !c.isDone(depth); i++ {
 			c.size += len(",")
-			c.add(v.Index(i), depth+1)
+			c.add(v.Index(i), l.element, depth+1)
 		}
-	case kind == reflect.Map:
-		c.addMembers(v, depth)
+	case kind == reflect.Map && v.Len() > 0:
+		c.addMembers(v, l, depth)
+	default:
+		c.size++
 	}
 }
 
-func (c *sizeCounter) addMembers(v reflect.Value, depth int) {
+func (c *sizeCounter) addMembers(v reflect.Value, l *layout, depth int) {
 	key, member := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
 	for members := v.MapRange(); members.Next() && !c.isDone(depth); {
 		key.SetIterKey(members)
 		member.SetIterValue(members)
-		c.size += len(`:,`)
-		c.add(key, depth+1)
-		c.add(member, depth+1)
+		c.size += len(`"":,`)
+		c.add(key, l.key, depth+1)
+		c.add(member, l.element, depth+1)
 	}
 }
 
 // isEmpty reports whether the tag omitempty could leave out a field.
 func isEmpty(v reflect.Value) bool {
-	kind := v.Kind()
-	return v.IsZero() || (kind == reflect.Slice || kind == reflect.Map) && v.Len() == 0
+	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
+		return v.Len() == 0
+	}
+	return v.IsZero()
 }
 
 // layout is what MinSize needs to know of a type.
 type layout struct {
-	isOpaque bool // a method or protojson encodes it
-	hasBytes bool // it is a []byte
-	fields   []countedField
+	isRaw     bool // it is json.RawMessage
+	isOpaque  bool // a method or protojson encodes it
+	isText    bool // it is a string or a []byte
+	isUntyped bool // it is an interface or a map[string]any
+
+	key, element *layout
+	fields       []countedField
 }
 
 var layouts sync.Map // reflect.Type -> *layout
 
 func layoutOf(t reflect.Type) *layout {
-	if known, ok := layouts.Load(t); ok {
-		return known.(*layout) //nolint:errcheck // the map has no other values
+	known, ok := layouts.Load(t)
+	if !ok {
+		known = newLayout(t, make(map[reflect.Type]*layout))
+		layouts.Store(t, known)
+	}
+	return known.(*layout) //nolint:errcheck // the map has no other values
+}
+
+// newLayout computes the result of layoutOf, without the cache. seen ends the recursion in recursive types.
+func newLayout(t reflect.Type, seen map[reflect.Type]*layout) *layout {
+	if l := seen[t]; l != nil {
+		return l
 	}
 	l := &layout{
-		isOpaque: MarshalsItself(t) || t.Implements(protoMessage) || t.Kind() == reflect.Interface && t.NumMethod() > 0,
-		hasBytes: t.Kind() == reflect.Slice && t.Elem() == reflect.TypeFor[byte](),
+		isRaw:     t == reflect.TypeFor[json.RawMessage](),
+		isOpaque:  MarshalsItself(t) || t.Implements(protoMessage) || t.Kind() == reflect.Interface && t.NumMethod() > 0,
+		isText:    t.Kind() == reflect.String || t.Kind() == reflect.Slice && t.Elem().Kind() == reflect.Uint8,
+		isUntyped: t.Kind() == reflect.Interface || t == reflect.TypeFor[map[string]any](),
 	}
-	if t.Kind() == reflect.Struct {
+	seen[t] = l
+	switch t.Kind() {
+	case reflect.Map:
+		l.key, l.element = newLayout(t.Key(), seen), newLayout(t.Elem(), seen)
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		l.element = newLayout(t.Elem(), seen)
+	case reflect.Struct:
 		l.fields = countedFields(t)
+		for i, f := range l.fields {
+			l.fields[i].layout = newLayout(t.Field(f.index).Type, seen)
+		}
 	}
-	layouts.Store(t, l)
 	return l
 }
 
 // countedField is a field of a struct that is certainly encoded, unless it is empty.
 type countedField struct {
 	index      int
+	layout     *layout
 	nameBytes  int // with the quotes, the colon and the comma
 	omitsEmpty bool
 }
