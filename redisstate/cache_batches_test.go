@@ -25,7 +25,7 @@ type limitedLink struct {
 func (l *limitedLink) send(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
 	const commandsPerID = 4
 	err := send(ctx, cmds)
-	if l.arrives == nil || len(cmds) < commandsPerID {
+	if l.arrives == nil || len(cmds) < commandsPerID || cmds[0].Name() != "set" {
 		return err
 	}
 	hasTimedOut := false
@@ -78,6 +78,28 @@ func TestCache_GetMany_gets_hits_for_more_than_one_request_can_carry(t *testing.
 		}
 		if loads.Load() != 0 || link.timeouts > test.maxTimeouts {
 			t.Errorf("%+v: got %d loads and %d timeouts", test, loads.Load(), link.timeouts)
+		}
+	}
+}
+
+func TestCache_GetMany_asks_for_fewer_states_if_they_are_large(t *testing.T) {
+	t.Parallel()
+	server, large := newServer(t), strings.Repeat("x", 200<<10)
+	var ids []string
+	for i := range 40 {
+		ids = append(ids, strconv.Itoa(i))
+	}
+	for _, process := range []string{"loads them", "finds them"} {
+		client, most := newClient(t, server), 0
+		client.AddHook(redistest.OnPipeline((&limitedLink{arrives: func(position int, _ string) bool {
+			most = max(most, position+1)
+			return true
+		}}).send))
+		c, err := NewCache(client, CacheOptions[string]{Kind: "row", Load: func(context.Context, string) (string, error) { return large, nil }}, quiet())
+		must(t, err)
+		c.engine.Wait = time.Minute // a busy machine is not an outage
+		if got, err := c.GetMany(t.Context(), ids...); len(got) != len(ids) || err != nil || most > 16 {
+			t.Errorf("a process that %s: got %d states, %v, and a request for %d; want all, and at most 16", process, len(got), err, most)
 		}
 	}
 }

@@ -19,6 +19,10 @@ const (
 	skipFor = time.Second
 	// maxBatch is the most ids in one request. Redis responds to 1,000 small states in about 10 ms.
 	maxBatch = 1000
+	// batchBytes is about the most bytes of states in one reply. Redis serves nobody else while it copies them.
+	batchBytes = 2 << 20
+	// firstBatch is the most ids in a request while the size of the states is unknown.
+	firstBatch = 16
 )
 
 var errSkipped = errors.New("skipped Redis because it did not respond to an earlier request")
@@ -59,14 +63,14 @@ type newGuard struct{}
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (newGuard) MarshalBinary() ([]byte, error) { return []byte(rand.Text()), nil }
 
-// lookUpInBatches yields a lookup for each id, and reorders ids. The size of the states is unknown, so a batch can be
-// too large for Options.Wait. The next batch then has half as many ids as Redis has responded to, and quick batches
-// double again.
+// lookUpInBatches yields a lookup for each id, and reorders ids. A batch can still be too large for Options.Wait, if the
+// link is slow or its states are larger than those before. The next batch then has half as many ids as Redis has
+// responded to, and quick batches double again.
 func (e *Engine[T]) lookUpInBatches(ctx context.Context, ids []string) iter.Seq[lookup] {
 	return func(yield func(lookup) bool) {
 		for size := maxBatch; len(ids) > 0; {
 			start := time.Now()
-			batch, isCutOff := e.lookUp(ctx, ids[:min(size, len(ids))]...)
+			batch, isCutOff := e.lookUp(ctx, ids[:min(size, e.batchSize(), len(ids))]...)
 			if isCutOff && len(batch) > 1 {
 				size = retryOrder(ids, batch)
 				continue
@@ -81,6 +85,21 @@ func (e *Engine[T]) lookUpInBatches(ctx context.Context, ids []string) iter.Seq[
 				}
 			}
 		}
+	}
+}
+
+// batchSize returns how many states of the recent size fit into one request.
+func (e *Engine[T]) batchSize() int {
+	if stateBytes := e.stateBytes.Load(); stateBytes > 0 {
+		return max(int(batchBytes/stateBytes), 1)
+	}
+	return firstBatch
+}
+
+// noteSize records the mean size of the states in a request. The estimate rises immediately, and falls by half at most.
+func (e *Engine[T]) noteSize(bytes, states int) {
+	if states > 0 {
+		e.stateBytes.Store(max(int64(bytes/states), e.stateBytes.Load()/2))
 	}
 }
 
@@ -126,6 +145,14 @@ func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) (all []lookup, is
 		return rediserr.PipelineError(err, cmds)
 	})
 	_, _ = rediserr.Settle(cmds, err) // sets the error on commands that were not sent
+
+	bytes, found := 0, 0
+	for _, seen := range all {
+		if size := len(seen.state.Val()); size > 0 {
+			bytes, found = bytes+size, found+1
+		}
+	}
+	e.noteSize(bytes, found)
 
 	hasFailed := !errors.Is(err, errSkipped) && ctx.Err() == nil && rediserr.ReasonOf(err).AboutConnection()
 	isCutOff = hasFailed && slices.ContainsFunc(all, lookup.isAnswered)
