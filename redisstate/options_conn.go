@@ -77,8 +77,8 @@ func (o *Options) fillFromURL() (redisurl.Target, error) {
 // that is meant as the database.
 func (o Options) masterOf(target redisurl.Target) (string, error) {
 	name := cmp.Or(o.SentinelMaster, target.Name)
-	database, err := strconv.Atoi(target.Name)
-	if err != nil || database == 0 || target.HasDB || name == target.Name {
+	database, _ := strconv.Atoi(target.Name) // 0 if it is no number
+	if database == 0 || target.HasDB || name == target.Name {
 		return name, nil
 	}
 	return name, invalid("URL ends in /%d, which a Sentinel URL takes for the master's name; end it in /%.60s/%[1]d for database %[1]d, "+
