@@ -20,7 +20,8 @@ const DefaultWait = 10 * time.Second
 // Options configure a [Manager]. Only Namespace is required.
 type Options struct {
 	// Namespace is the prefix of every key. Managers share their locks only if they have the same one. The plugin's workers
-	// use the value of REDIS_NAMESPACE, and by default "temporal-redis:<Temporal namespace>". It is required.
+	// use the value of REDIS_NAMESPACE, and by default "temporal-redis:<Temporal namespace>". It is required. Versions
+	// before 1.1.0 used "temporal-redis" if it was empty.
 	Namespace string
 	// TTL is how long Redis keeps a lock that its holder does not renew, in whole milliseconds
 	// and at least 1 s. Defaults to 30 s.
@@ -34,7 +35,7 @@ type Options struct {
 	// Quarantine is how long a restarted master grants no locks, because it may have lost leases. Set it to at
 	// least the longest TTL that any process uses. A negative value disables it, and a restart can then lead to two
 	// holders. Defaults to TTL with several masters. With one master, the default applies only if the Manager has used it
-	// before the restart, and if it has no append-only file. It is RenewEvery plus 3 s, by when the holders have noticed.
+	// before the restart, and only without an append-only file. It is RenewEvery plus 3 s, by when the holders have noticed.
 	Quarantine time.Duration
 	// Holder names this process in Manager.List: up to 256 bytes, no secrets. Defaults to the host name and the
 	// process id.
@@ -72,7 +73,8 @@ func (o Options) validate() error {
 	}
 	if o.Namespace == "" {
 		bad(`Options.Namespace is empty; to share locks with the plugin's workers, use their key prefix: ` +
-			`"temporal-redis:default" for Temporal's namespace "default", or their REDIS_NAMESPACE. Plugin.Locks sets it for you`)
+			`"temporal-redis:default" for Temporal's namespace "default", or their REDIS_NAMESPACE. ` +
+			`To share them with processes before version 1.1.0 that set none, use "temporal-redis"`)
 	}
 	if _, err := keys.NewSpace(o.Namespace, ""); err != nil {
 		errs = append(errs, fmt.Errorf("%w: Options.Namespace: %w", ErrInvalidOptions, err))
