@@ -18,7 +18,7 @@ type process struct {
 	// a grant. It is empty if unknown.
 	id           string
 	runID        string        // identifies only the process; empty if unknown
-	isAppendOnly bool          // it has an append-only file, and so has kept the locks of its predecessor
+	isAppendOnly bool          // it has an append-only file
 	started      time.Time     // the estimated start time, up to a second too late; zero if unknown
 	quarantine   time.Duration // how long after its start it grants no locks
 	clock        uint64        // the server's reply to TIME, in Unix microseconds

@@ -8,7 +8,7 @@ import (
 // quarantine decides how long a master grants no locks after a restart; see Options.Quarantine.
 type quarantine struct {
 	afterAnyStart time.Duration
-	// afterSeenLoss applies if this process has known an earlier Redis process at the same address, and the new one has no
+	// afterSeenLoss applies if this process has known an earlier Redis process at the same address, and one of the two has no
 	// append-only file.
 	afterSeenLoss time.Duration
 
@@ -36,7 +36,7 @@ func (q *quarantine) impose(addr string, p *process) {
 	switch {
 	case isKnown && last.runID == p.runID:
 		p.quarantine = last.quarantine
-	case isKnown && !p.isAppendOnly:
+	case isKnown && (!last.isAppendOnly || !p.isAppendOnly):
 		p.quarantine = max(q.afterAnyStart, q.afterSeenLoss)
 	default:
 		p.quarantine = q.afterAnyStart

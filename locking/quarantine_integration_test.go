@@ -113,6 +113,11 @@ func TestSingle_master_is_in_quarantine_only_after_a_seen_restart_without_persis
 				}
 				wantErr(t, err, test.want)
 			}
+			if test.want != nil { // the stored lock may be another waiter's failed request, and so is no reason to report
+				runCommand(t, s[0], "set", m.space.Lock("r"), newToken())
+				_, err := m.Acquire(t.Context(), "r", noWait)
+				wantQuarantine(t, err)
+			}
 		})
 	}
 }

@@ -4,6 +4,8 @@ package worker_test
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -64,20 +66,41 @@ func TestLockQuarantine_and_MaxMemory_apply_to_a_real_server(t *testing.T) {
 
 func TestWorker_that_has_taken_no_lock_yet_notices_a_restart_without_persistence(t *testing.T) {
 	t.Parallel()
-	server := redistest.Start(t)
-	o := optionsFor(server.Addr())
-	o.LockTTL = time.Hour
-	plugin := newPlugin(t, o)
-	startWorker(t, plugin)
-	server.Kill()
-	server.MustRestart(t)
+	for name, startsFirst := range map[string]bool{"Redis starts first": false, "the worker starts first": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t, redistest.WithConfig("slowlog-log-slower-than", "0"), redistest.WithConfig("slowlog-max-len", "9999"))
+			o := optionsFor(server.Addr())
+			o.LockTTL = time.Hour
+			plugin := newPlugin(t, o)
+			if startsFirst {
+				server.Kill()
+			}
+			startWorker(t, plugin)
+			if startsFirst {
+				server.MustRestart(t)
+				awaitLockManagersQuery(t, server)
+			}
+			server.Kill()
+			server.MustRestart(t)
 
-	var left []time.Duration
-	testinfra.Eventually(t, "Redis responds", func() bool {
-		left, _ = opened(t, plugin.Locks).GrantsIn(t.Context())
-		return left != nil
-	})
-	if left[0] == 0 {
-		t.Error("the master grants locks immediately; want a quarantine")
+			var left []time.Duration
+			testinfra.Eventually(t, "Redis responds", func() bool {
+				left, _ = opened(t, plugin.Locks).GrantsIn(t.Context())
+				return left != nil
+			})
+			if left[0] == 0 {
+				t.Error("the master grants locks immediately; want a quarantine")
+			}
+		})
 	}
+}
+
+// awaitLockManagersQuery returns when a server that logs all commands has got the lock manager's INFO.
+func awaitLockManagersQuery(t *testing.T, server *redistest.Server) {
+	t.Helper()
+	control := server.ControlClient(t)
+	testinfra.Eventually(t, "the lock manager has queried Redis", func() bool {
+		return strings.Contains(fmt.Sprint(control.SlowLogGet(t.Context(), -1).Val()), "info server replication persistence")
+	})
 }
