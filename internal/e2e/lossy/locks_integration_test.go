@@ -66,16 +66,19 @@ func (e exclusion) run(t *trial) {
 		}
 		for _, p := range processes {
 			c := &contender{resource: r, process: p, isHasty: e.isHasty, options: options}
-			step := c.useLease
-			if e.isHold {
-				step = c.useHold
+			switch {
+			case e.isHold:
+				t.addClient(e.steps, c.useHold)
+			case e.isCutOff && p == processes[0]:
+				c.acquireAndLoseMasters()
+			case e.isCutOff:
+				t.addClient(e.steps, c.useLeaseAfterExpiry)
+			default:
+				t.addClient(e.steps, c.useLease)
 			}
-			if e.isCutOff && p == processes[0] {
-				step = c.useUntilExpiry
-			}
-			t.addClient(e.steps, step)
 		}
 	}
+	grants.Store(0)
 	t.run()
 	t.wantSome("grants", grants.Load())
 
@@ -146,9 +149,8 @@ type contender struct {
 	isHasty bool
 	options []locking.Option
 
-	lost       *locking.Lease // the last lease, if it has ended without a release
-	hasExpired bool
-	claims     int
+	lost   *locking.Lease // the last lease, if it has ended without a release
+	claims int
 }
 
 // useLease acquires a lease, and releases it or lets its deadline pass.
@@ -166,8 +168,11 @@ func (c *contender) useLease() {
 		return
 	}
 	predecessor := c.enter(lease)
-	if lease.Follows(c.lost) && lease.Err() == nil && predecessor != nil && predecessor.Fence() > c.lost.Fence() {
-		c.Errorf("%s: the lease with the token %d follows %d, although %d came in between", c.name, lease.Fence(), c.lost.Fence(), predecessor.Fence())
+	if lease.Follows(c.lost) && predecessor != nil && predecessor.Fence() > c.lost.Fence() {
+		c.Errorf("%s: the token %d follows %d, although %d came in between", c.name, lease.Fence(), c.lost.Fence(), predecessor.Fence())
+	}
+	if lease.Follows(c.lost) {
+		c.totals.follows.Add(1)
 	}
 	c.lost = nil
 	if hasDeadline {
@@ -184,19 +189,21 @@ func (c *contender) useLease() {
 	}
 }
 
-// useUntilExpiry acquires one lease, and cuts its process off until the lease has expired.
-func (c *contender) useUntilExpiry() {
-	if c.hasExpired {
-		return
-	}
+// acquireAndLoseMasters acquires a lease, and cuts its process off, so that the lease has to expire.
+func (c *contender) acquireAndLoseMasters() {
 	lease, err := c.process.Acquire(c.Context(), c.name)
-	if err != nil {
-		return
+	for err != nil { // a busy machine can miss the short TTL
+		lease, err = c.process.Acquire(c.Context(), c.name)
 	}
 	c.enter(lease)
 	for _, link := range c.process.links {
 		link.ResetCommands()
 	}
-	<-lease.Context().Done()
-	c.hasExpired = true
+}
+
+// useLeaseAfterExpiry is useLease, but the first step lasts until some process has got the lock.
+func (c *contender) useLeaseAfterExpiry() {
+	for c.useLease(); c.grants.Load() == 0 && !c.Failed(); c.useLease() {
+		c.pauseUpTo(20 * time.Millisecond)
+	}
 }
