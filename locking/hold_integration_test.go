@@ -140,7 +140,7 @@ func TestHoldersAreAllHoldsOfALimit(t *testing.T) {
 				t.Errorf("got %+v; want one of %v", h, grants)
 			}
 		}
-		must(t, m.holds().Free(t.Context(), "r", holders[0].Grant))
+		must(t, m.holds().Free(t.Context(), "r", holders[0]))
 		acquire(t, m, "r", WithPlaces(4))
 	})
 }
@@ -279,7 +279,7 @@ func TestHoldNeedsOnlyTheRuleOfLockMasters(t *testing.T) {
 	must(t, err)
 	must(t, m.holds().Release(t.Context(), aClaim, g))
 	other := keep(t, m, hold.Claim{Name: "r", ID: "other"})
-	must(t, m.holds().Free(t.Context(), "r", other))
+	must(t, m.holds().Free(t.Context(), "r", hold.Holder{Grant: other}))
 }
 
 func TestHoldOfALostLeaseLeavesTheNextHolderAlone(t *testing.T) {
@@ -306,7 +306,7 @@ func TestHoldIsNotRestoredOverANewerOne(t *testing.T) {
 	g := keep(t, m, next)
 
 	l := m.holds().(holds).lockOf(aClaim, old)
-	_, err := l.run(t.Context(), 0, "restore", oldValue, old.Fence, l.grantKey, 1)
+	_, err := l.run(t.Context(), 0, "restore", oldValue, old.Fence, l.grantKey, "", 1)
 	must(t, err)
 	must(t, checkHold(t.Context(), m, next, g))
 }

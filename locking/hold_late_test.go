@@ -1,9 +1,15 @@
 package locking
 
 import (
+	"context"
+	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
 // holdOf returns the hold into which a claim turns a lock, and its stored holder.
@@ -47,6 +53,33 @@ func TestKeep_releases_the_lease_on_a_master_that_has_missed_it(t *testing.T) {
 	e.holdBack(2)
 	e.mustKeep(l, "first")
 	e.wantOnMasters(l, 0)
+}
+
+func TestKeep_gives_the_hold_to_a_master_whose_vote_came_late(t *testing.T) {
+	t.Parallel()
+	e := newWarmQuorum(t, 3)
+	l := e.acquire()
+	must(t, e.servers[2].Set(e.keys.grant, fmt.Sprint(l.token, l.text, l.fence+1)))
+	h := e.mustKeep(l, "first")
+	e.setFault(unreachable, 0)
+	must(t, e.check(h))
+}
+
+func TestKeep_takes_one_round_trip(t *testing.T) {
+	t.Parallel()
+	e := newWarmQuorum(t, 1)
+	e.loadHoldScript()
+	l, trips := e.acquire(), 0
+	e.masters[0].client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		if strings.HasPrefix(cmds[0].Name(), "eval") {
+			trips++
+		}
+		return send(ctx, cmds)
+	}))
+	e.mustKeep(l, "first")
+	if trips != 1 {
+		t.Errorf("got %d round trips; want 1", trips)
+	}
 }
 
 func TestKeep_revokes_a_request_for_the_lease_that_is_still_in_flight(t *testing.T) {
@@ -108,6 +141,16 @@ func TestHold_is_not_called_lost_if_the_next_one_overtakes_its_release(t *testin
 	}
 	e.setFault(unreachable, 0)
 	must(t, e.check(next)) // it has replaced the first hold, and the release has left it alone
+}
+
+func TestHold_is_not_called_lost_if_a_sweep_overtakes_its_release(t *testing.T) {
+	t.Parallel()
+	for isStray, want := range map[bool]error{true: nil, false: hold.ErrNotHeld} {
+		m, _ := openEmbedded(t)
+		g := keep(t, m, aClaim)
+		must(t, m.holds().Free(t.Context(), "r", hold.Holder{Grant: g, IsStray: isStray}))
+		wantErr(t, m.holds().Release(t.Context(), aClaim, g), want)
+	}
 }
 
 func TestHold_is_not_restored_after_ForceRelease(t *testing.T) {

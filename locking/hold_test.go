@@ -72,7 +72,7 @@ func TestHold_is_not_restored_over_a_lease(t *testing.T) {
 	server.FlushAll()
 	lease := acquire(t, m, "r")
 	l := m.holds().(holds).lockOf(aClaim, g)
-	if restored, err := l.run(t.Context(), 0, "restore", g.Token, g.Fence, l.grantKey, 1); restored != "" || err != nil {
+	if restored, err := l.run(t.Context(), 0, "restore", g.Token, g.Fence, l.grantKey, "", 1); restored != "" || err != nil {
 		t.Errorf("got %q, %v; want nothing restored", restored, err)
 	}
 	release(t, lease)

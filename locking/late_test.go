@@ -234,7 +234,7 @@ func TestLowered_limit_is_counted_again_once_a_majority_has_granted_the_permit(t
 		defer e.givePermits(2) // a concurrent request reaches this master just after ours
 		return send(ctx, cmds)
 	}))
-	if e.requestFirstPermit(search{permits: 1, highest: 2}) == nil {
-		t.Error("got a permit of a limit that is full")
+	if refused := e.requestFirstPermit(search{permits: 1, highest: 2}); refused == nil || !refused.split {
+		t.Errorf("got %#v; want a refusal after which Acquire retries", refused)
 	}
 }

@@ -35,6 +35,13 @@ func (l *masterLock) isGranted() bool {
 	return l.granted != nil
 }
 
+// needsRelease reports whether the master has the lock, or may get it from a late request.
+func (l *masterLock) needsRelease() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.granted != nil || l.mayArriveLate
+}
+
 // stopRequests waits for a request for the lock that is in flight, and prevents any more.
 func (l *masterLock) stopRequests() {
 	l.mu.Lock()

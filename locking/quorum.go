@@ -267,14 +267,21 @@ var revokeScript = redis.NewScript(revokeSource)
 
 // revoke deletes the lock of a token on one master, and keeps late requests from storing it again. It reports whether the
 // master had the lock. It sends the script's source, because the caller may be gone before a slow master could ask for it.
-func revoke(ctx context.Context, master redis.Scripter, k *lockKeys, token string) (deleted bool, _ error) {
-	return revokeScript.Eval(ctx, master, []string{k.lock}, token, keys.Revoked(k.grant, token), revokedTTL.Milliseconds()).Bool()
+// note has the optional arguments of revoke.lua.
+func revoke(ctx context.Context, master redis.Scripter, k *lockKeys, token string, note ...any) (deleted bool, _ error) {
+	args := append([]any{token, keys.Revoked(k.grant, token), revokedTTL.Milliseconds()}, note...)
+	return revokeScript.Eval(ctx, master, []string{k.lock}, args...).Bool()
 }
 
 func (q *quorum) forceRelease(ctx context.Context, k lockKeys, token string) error {
+	return q.revokeOnAll(ctx, k, token)
+}
+
+// revokeOnAll calls revoke for each master, and wakes a waiter. It returns errGone if no master had the lock.
+func (q *quorum) revokeOnAll(ctx context.Context, k lockKeys, token string, note ...any) error {
 	var deleted atomic.Bool
 	err := q.visitMasters("locking: force release", func(i int) error {
-		hadLock, err := revoke(ctx, q.masters[i].client, &k, token)
+		hadLock, err := revoke(ctx, q.masters[i].client, &k, token, note...)
 		if hadLock {
 			deleted.Store(true)
 		}

@@ -26,3 +26,15 @@ func TestRelease_frees_the_lock_although_its_connection_is_reset(t *testing.T) {
 	wantErr(t, err, ErrUnavailable)
 	awaitNoLocks(t, server)
 }
+
+func TestForceRelease_works_in_a_full_Redis(t *testing.T) {
+	t.Parallel()
+	s := startMasters(t, 1)
+	m := s.open(t, longLeases)
+	acquire(t, m, "r")
+	held, err := m.List(t.Context())
+	must(t, err)
+	runCommand(t, s[0], "config", "set", "maxmemory", "1")
+	must(t, m.ForceRelease(t.Context(), held[0]))
+	wantErr(t, m.ForceRelease(t.Context(), held[0]), ErrNotHeld)
+}

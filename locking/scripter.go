@@ -64,8 +64,8 @@ func (s *scripter) send(ctx context.Context, cmd *redis.Cmd) *redis.Cmd {
 	return cmd
 }
 
-// watchedCmd is the command of a scripter. go-redis calls its method NoRetry before it retries the command, alone or as part
-// of a pipeline. That is the only moment at which the error of the failed try is visible.
+// watchedCmd is the command of a scripter. go-redis calls its method NoRetry before each retry. If the command is part of a
+// pipeline, as a request for a lock is, it has the error of the failed try at that moment, and only then.
 type watchedCmd struct {
 	*redis.Cmd
 	scripter *scripter

@@ -74,7 +74,7 @@ const (
 // Store is the part of hold.Store that a Sweeper needs.
 type Store interface {
 	Holders(ctx context.Context, name string, permits int) ([]hold.Holder, error)
-	Free(ctx context.Context, name string, g hold.Grant) error
+	Free(ctx context.Context, name string, h hold.Holder) error
 	SweepState(name string, permits int, namespace string) hold.SweepState
 }
 
@@ -234,7 +234,7 @@ func (s *Sweeper) checkAll(ctx context.Context, store Store, w Waiter, name stri
 // unknown. check returns false if this worker cannot look up the run.
 func (s *Sweeper) check(ctx context.Context, store Store, w Waiter, name string, h hold.Holder) bool {
 	if h.IsStray {
-		_ = store.Free(ctx, name, h.Grant) // the next sweep tries again
+		_ = store.Free(ctx, name, h) // the next sweep tries again
 		return true
 	}
 	if !s.ledger.beginRequest(h) {
@@ -246,7 +246,7 @@ func (s *Sweeper) check(ctx context.Context, store Store, w Waiter, name string,
 			"if it has closed, free its hold with `temporal-redis locks release`", append(attributesOf(h), "error", err)...)
 	}
 	mayFree := s.ledger.endRequest(h, run, err)
-	if mayFree && store.Free(ctx, name, h.Grant) == nil {
+	if mayFree && store.Free(ctx, name, h) == nil {
 		s.log.InfoContext(ctx, "freed the hold of a workflow that has closed without a release", attributesOf(h)...)
 	}
 	return err == nil

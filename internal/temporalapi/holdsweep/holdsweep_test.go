@@ -47,10 +47,10 @@ func (w *world) isHolder(runID string) bool {
 	return slices.ContainsFunc(w.holders, func(h hold.Holder) bool { return h.Run.RunID == runID })
 }
 
-func (w *world) Free(_ context.Context, _ string, g hold.Grant) error {
+func (w *world) Free(_ context.Context, _ string, freed hold.Holder) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.holders = slices.DeleteFunc(w.holders, func(h hold.Holder) bool { return h.Grant == g })
+	w.holders = slices.DeleteFunc(w.holders, func(h hold.Holder) bool { return h.Grant == freed.Grant })
 	return nil
 }
 
