@@ -171,9 +171,6 @@ func (c *contender) useLease() {
 	if lease.Follows(c.lost) && predecessor != nil && predecessor.Fence() > c.lost.Fence() {
 		c.Errorf("%s: the token %d follows %d, although %d came in between", c.name, lease.Fence(), c.lost.Fence(), predecessor.Fence())
 	}
-	if lease.Follows(c.lost) {
-		c.totals.follows.Add(1)
-	}
 	c.lost = nil
 	if hasDeadline {
 		<-lease.Context().Done()

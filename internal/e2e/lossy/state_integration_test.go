@@ -33,10 +33,10 @@ func readsSeeAllCommits(t *trial) {
 	}
 	t.run()
 	t.wantSome("commits", counts.commits.Load())
-	t.wantSome("cache hits", counts.reads.Load()-counts.loads.Load())
+	t.wantSome("cache hits", counts.hits.Load())
 }
 
-type cacheCounts struct{ commits, reads, loads atomic.Int64 }
+type cacheCounts struct{ commits, hits atomic.Int64 }
 
 // row is a row of a database, with one writer.
 type row struct {
@@ -45,16 +45,23 @@ type row struct {
 	counts    *cacheCounts
 	version   atomic.Int64
 	confirmed atomic.Int64 // the version of the last commit that has returned
+
+	loadsStarted, loadsEnded atomic.Int64
 }
 
 func (r *row) load(context.Context, string) (int64, error) {
-	r.counts.loads.Add(1)
+	r.loadsStarted.Add(1)
+	defer r.loadsEnded.Add(1)
 	version := r.version.Load()
 	r.pauseUpTo(40 * time.Millisecond) // a commit can overtake the database's reply
 	return version, nil
 }
 
 func (r *row) change(cache *redisstate.Cache[int64]) {
+	// A commit that arrives late keeps a row out of the cache for a while. So start with a row that is cached.
+	for tries := 0; r.version.Load() == 0 && r.counts.hits.Load() == 0 && tries < 1000; tries++ {
+		r.read(cache)
+	}
 	changes := cache.Changes()
 	changes.Invalidate("1")
 	err := changes.Commit(r.Context(), func(context.Context) error {
@@ -69,10 +76,12 @@ func (r *row) change(cache *redisstate.Cache[int64]) {
 }
 
 func (r *row) read(cache *redisstate.Cache[int64]) {
-	r.counts.reads.Add(1)
-	confirmed := r.confirmed.Load()
+	confirmed, loads := r.confirmed.Load(), r.loadsEnded.Load()
 	if got, err := cache.Get(r.Context(), "1"); err != nil || got < confirmed {
 		r.Errorf("%s: got version %d, %v, after the commit of version %d had returned", r.kind, got, err, confirmed)
+	}
+	if r.loadsStarted.Load() == loads {
+		r.counts.hits.Add(1)
 	}
 }
 

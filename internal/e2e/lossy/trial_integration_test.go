@@ -108,34 +108,28 @@ func TestPromises_hold_when_requests_are_late(t *testing.T) {
 
 func runAll(t *testing.T, n network, seed uint64, workloads map[string]func(*trial)) {
 	t.Helper()
-	var all totals
+	var late atomic.Int64
 	t.Cleanup(func() {
-		if late, follows := all.lateRequests.Load(), all.follows.Load(); n.LateShare > 0 && !t.Failed() {
-			t.Logf("%d late requests; Follows was true %d times", late, follows)
-			if late == 0 {
-				t.Error("the histories have no late request")
-			}
+		if n.LateShare > 0 && late.Load() == 0 && !t.Failed() {
+			t.Error("the histories have no late request")
 		}
 	})
 	for name, workload := range workloads {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			t.Logf("SEED=%d", seed)
-			workload(&trial{T: t, network: n, totals: &all, random: rand.New(rand.NewPCG(seed, 0))})
+			workload(&trial{T: t, network: n, lateRequests: &late, random: rand.New(rand.NewPCG(seed, 0))})
 		})
 	}
 }
 
-// totals counts what is too rare to be required of each trial.
-type totals struct{ lateRequests, follows atomic.Int64 }
-
 // trial is one run of a workload. The workload starts servers, adds clients, and calls run.
 type trial struct {
 	*testing.T
-	network network
-	proxies []*faultproxy.Proxy
-	clients []func()
-	totals  *totals
+	network      network
+	proxies      []*faultproxy.Proxy
+	clients      []func()
+	lateRequests *atomic.Int64 // of all trials on this network
 
 	mu     sync.Mutex
 	random *rand.Rand
@@ -194,7 +188,7 @@ func (t *trial) run() {
 		t.FailNow()
 	}
 	for _, proxy := range t.proxies {
-		t.totals.lateRequests.Add(int64(proxy.Counts().Late))
+		t.lateRequests.Add(int64(proxy.Counts().Late))
 		if t.network == lossy { // the rough network breaks too few connections for each history to have some
 			t.wantSome("lost replies", int64(proxy.Counts().RepliesLost))
 			t.wantSome("cut requests", int64(proxy.Counts().RequestsCut))
