@@ -15,7 +15,7 @@
 // outcome, and go-redis then retries their commands on the new master.
 //
 // After a dial to the master has failed, another server may get its address. So new connections are used only once the
-// sentinels have reported that address again.
+// sentinels have reported that address again, or the master has replied on an older connection.
 //
 // The rules do not cover three cases. While no sentinel responds, the client stays with the last master. In a split
 // network, a client that reaches only the old master and the sentinels beside it stays with that master too. And a

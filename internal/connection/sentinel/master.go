@@ -61,7 +61,7 @@ type Master struct {
 	reportedAt      time.Time     // a majority reported addr at this time or later
 	usableFrom      time.Time     // when other clients no longer trust the previous master
 	failoverWaitEnd time.Time     // replies are held back until this time; zero unless a failover is in progress
-	dialFailedAt    time.Time     // when a dial to the master last failed
+	dialFailedAt    time.Time     // when a dial to the master last failed; zero if it has replied since
 	conns           map[*conn]bool
 }
 
@@ -186,6 +186,9 @@ func (m *Master) awaitTrust(addr string, deadline time.Time) error {
 	for {
 		m.mu.Lock()
 		replaced := m.addr != addr
+		if !replaced && arrived.After(m.dialFailedAt) {
+			m.dialFailedAt = time.Time{} // the master is alive, so no other server has its address
+		}
 		reportedRecently := arrived.Sub(m.reportedAt) < trustFor
 		failingOver := time.Now().Before(m.failoverWaitEnd)
 		trusted := (reportedRecently || m.noneResponds) && !failingOver

@@ -290,6 +290,17 @@ func TestDial_without_sentinels_needs_their_confirmation_only_after_a_failure(t 
 		t.Fatalf("got %v from a canceled dial, and %v from the next one; want only the first to fail", ofCanceled, next)
 	}
 
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	client := redisdial.NewClient(&redis.Options{Dialer: master.Dial, ReadTimeout: time.Minute})
+	t.Cleanup(func() { _ = client.Close() })
+	d.who(client)
+	ofExpired := dial(expired)
+	d.who(client)
+	if next := dial(t.Context()); ofExpired == nil || next != nil {
+		t.Fatalf("got %v from a late dial, and %v after a reply of the master; want only the first to fail", ofExpired, next)
+	}
+
 	d.old.Close()
 	ofGone := dial(t.Context())
 	if err := d.old.Restart(); err != nil {
