@@ -35,7 +35,8 @@ import (
 // undoes.
 //
 // If fn returns a continue-as-new, RunLocked returns it in the same workflow task, so that no signal is lost. The worker
-// releases the lock once the run has closed. Only a run without signals and updates waits for its open activities first.
+// releases the lock once the run has closed. Activities that fn has neither awaited nor canceled delay that return, so
+// wait for them before you drain the signals.
 //
 // RunLocked returns the error of fn, or a CanceledError if ctx is canceled during the wait. If the lock was lost, the
 // next activity inside fails with the error type [LeaseLost] and is not retried, and RunLocked returns that type. Child

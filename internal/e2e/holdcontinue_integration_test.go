@@ -3,10 +3,12 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	commandpb "go.temporal.io/api/command/v1"
 	"go.temporal.io/api/enums/v1"
@@ -19,7 +21,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/worker"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
 
 // continuing is the input of continueInHold.
@@ -158,8 +160,7 @@ func TestWorkerReleasesTheHoldsOfARunThatContinuesAsNew(t *testing.T) {
 func TestContinueAsNewDoesNotHideALostLock(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	// The check has to work although other local activities would fail under this policy.
-	s := newSetup(t, redistest.Shared(t).URL(), func(o *worker.Options) { o.DefaultPolicy = interceptors.Critical })
+	s := newSetup(t, redistest.Shared(t).URL())
 	run, _ := s.startContinuing(ctx, t, sdkworker.Options{}, continuing{}, succeed)
 	locks, err := s.plugin.Locks(ctx)
 	must(t, err)
@@ -172,21 +173,21 @@ func TestContinueAsNewInsideAHoldDoesNotWaitForRedis(t *testing.T) {
 	t.Parallel()
 	ctx, s := testContext(t), newCuttable(t)
 	run, _ := s.startContinuing(ctx, t, sdkworker.Options{}, continuing{}, succeed)
-	s.cut(ctx, t)
+	s.proxy.BlackHole(faultproxy.Both)
 	s.resume(ctx, t, run)
 	must(t, run.Get(ctx, nil))
 	s.proxy.Heal()
-	s.untilReady(ctx, t)
 	s.untilReleased(ctx, t)
 }
 
-func TestHoldStaysAfterContinueAsNewWhileAnActivityMayRun(t *testing.T) {
+func TestContinueAsNewAfterACancellationReleasesOnlyIfTheActivityHasClosed(t *testing.T) {
 	t.Parallel()
-	for _, signals := range [][]string{{"resume"}, {"cancel", "resume"}} {
-		t.Run(signals[0], func(t *testing.T) {
+	for name, hasClosed := range map[string]bool{"closed": true, "open": false} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL())
 			started, finish := make(chan struct{}), make(chan struct{})
+			endActivity := sync.OnceFunc(func() { close(finish) })
 			run, w := s.startContinuing(ctx, t, sdkworker.Options{}, continuing{}, func(context.Context) error {
 				close(started)
 				<-finish
@@ -194,25 +195,36 @@ func TestHoldStaysAfterContinueAsNewWhileAnActivityMayRun(t *testing.T) {
 			})
 			must(t, s.client.SignalWorkflow(ctx, run.GetID(), "", "start", nil))
 			<-started
-			for _, signal := range signals {
-				must(t, s.client.SignalWorkflow(ctx, run.GetID(), "", signal, nil))
+			must(t, s.client.SignalWorkflow(ctx, run.GetID(), "", "cancel", nil))
+			s.untilEvents(ctx, t, run, 1, enums.EVENT_TYPE_ACTIVITY_TASK_CANCEL_REQUESTED)
+			if hasClosed {
+				endActivity()
+				s.untilEvents(ctx, t, run, 2, enums.EVENT_TYPE_ACTIVITY_TASK_COMPLETED)
 			}
+			s.resume(ctx, t, run)
 			err := run.Get(ctx, nil)
-			close(finish)
+			endActivity()
 			w.Stop() // waits for the worker's releases
-			if held := s.heldAs(ctx, t, s.queue); err != nil || len(held) != 1 {
-				t.Errorf("got %v and the locks %+v; want a new run, and no release", err, held)
+			if held := s.heldAs(ctx, t, s.queue); err != nil || (len(held) == 0) != hasClosed {
+				t.Errorf("got %v and the locks %+v; want a new run, and a release: %t", err, held, hasClosed)
 			}
 		})
 	}
 }
 
-// The first try of the workflow task has no open activity, so it asks for a release. Temporal rejects that try.
+// The first try of the workflow task asks for a release. Temporal rejects that try, and the second one starts an activity.
 func TestRejectedContinueAsNewReleasesNothing(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
-	s, run, w := signalDuringEnd(t, "start", succeed)
-	must(t, run.Get(ctx, nil))
+	started, finish := make(chan struct{}), make(chan struct{})
+	s, run, w := signalDuringEnd(t, "start", func(context.Context) error {
+		close(started)
+		<-finish
+		return nil
+	})
+	<-started
+	s.withdraw(ctx, t, run, true)
+	close(finish)
 	w.Stop()
 	if held := s.heldAs(ctx, t, s.queue); len(held) != 1 {
 		t.Errorf("got the locks %+v; want no release", held)
@@ -222,12 +234,13 @@ func TestRejectedContinueAsNewReleasesNothing(t *testing.T) {
 // continueAfterActivity continues as new inside a hold, and leaves the activity "act" open.
 func continueAfterActivity(ctx workflow.Context, name string) (int, error) {
 	return 0, interceptors.RunLocked(ctx, name, func(ctx workflow.Context) error {
+		workflow.GetSignalChannel(ctx, "unused")
 		workflow.ExecuteActivity(workflow.WithActivityOptions(ctx, attempts(withSpare)), "act")
 		return workflow.NewContinueAsNewError(ctx, afterContinuing, 0)
 	})
 }
 
-func TestContinueAsNewWaitsForActivitiesIfTheRunReceivesNoMessages(t *testing.T) {
+func TestContinueAsNewDropsNoActivityOfTheHold(t *testing.T) {
 	t.Parallel()
 	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL())
 	var runs counts
@@ -235,5 +248,30 @@ func TestContinueAsNewWaitsForActivitiesIfTheRunReceivesNoMessages(t *testing.T)
 	if err := s.run(ctx, t, continueAfterActivity, s.queue); err != nil || runs.of("act") == 0 {
 		t.Errorf("got %v after %d runs of the activity; want it to run", err, runs.of("act"))
 	}
+	s.untilReleased(ctx, t)
+}
+
+// continueAfterCanceling cancels the activity "act" after a moment, and continues as new inside the hold.
+func continueAfterCanceling(ctx workflow.Context, name string) (int, error) {
+	return 0, interceptors.RunLocked(ctx, name, func(ctx workflow.Context) error {
+		activityCtx, cancel := workflow.WithCancel(workflow.WithActivityOptions(ctx, attempts(withSpare)))
+		workflow.ExecuteActivity(activityCtx, "act")
+		err := workflow.Sleep(ctx, time.Millisecond)
+		cancel()
+		return cmp.Or(err, workflow.NewContinueAsNewError(ctx, afterContinuing, 0))
+	})
+}
+
+func TestContinueAsNewWaitsForCanceledActivitiesIfTheRunReceivesNoMessages(t *testing.T) {
+	t.Parallel()
+	ctx, s := testContext(t), newSetup(t, redistest.Shared(t).URL())
+	finish := make(chan struct{})
+	s.serveHolds(t, sdkworker.Options{}, func(context.Context) error { <-finish; return nil }, continueAfterCanceling, afterContinuing)
+	run := s.start(ctx, t, continueAfterCanceling, s.queue)
+	testinfra.EventuallyContext(ctx, t, "the hold waits", func() bool {
+		return slices.ContainsFunc(s.history(ctx, t, run).GetEvents(), schedules(hold.AwaitActivity))
+	})
+	close(finish)
+	must(t, run.Get(ctx, nil))
 	s.untilReleased(ctx, t)
 }

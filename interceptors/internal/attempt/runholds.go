@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
@@ -18,16 +19,32 @@ import (
 // concurrent use.
 type RunHolds struct{ Worker *Worker }
 
-// IsLost reports whether Redis confirms that a run no longer has a hold.
+// IsLost reports whether Redis confirms that a run no longer has a hold. It returns false when ctx is done.
 func (h RunHolds) IsLost(ctx context.Context, namespace string, run workflow.Execution, ref callheader.HoldRef) bool {
-	err := h.withStore(namespace, func(store hold.Store[*locking.Lease]) error {
-		lease, err := store.Check(ctx, claimOf(namespace, run, ref), ref.Grant)
-		if err == nil {
-			_ = lease.Release(ctx) // this only stops the periodic checks
-		}
-		return err
-	})
-	return errors.Is(err, hold.ErrNotHeld)
+	checked := make(chan error, 1)
+	go func() { // the store has a timeout of its own, and ignores that of ctx
+		checked <- h.withStore(namespace, func(store hold.Store[*locking.Lease]) error {
+			lease, err := store.Check(ctx, claimOf(namespace, run, ref), ref.Grant)
+			if err == nil {
+				_ = lease.Release(ctx) // this only stops the periodic checks
+			}
+			return err
+		})
+	}()
+	select {
+	case err := <-checked:
+		return errors.Is(err, hold.ErrNotHeld)
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Temporal returns the connection of the last activity that has acquired a hold, or nil.
+func (h RunHolds) Temporal() workflowservice.WorkflowServiceClient {
+	if service := h.Worker.serviceOfHolds.Load(); service != nil {
+		return *service
+	}
+	return nil
 }
 
 // releaseFor is how long Release retries. After that time, a waiter frees the hold of a closed run.

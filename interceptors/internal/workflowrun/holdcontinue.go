@@ -3,13 +3,15 @@ package workflowrun
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
-	"go.temporal.io/sdk/activity"
-	"go.temporal.io/sdk/temporal"
+	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
+	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 )
 
 // This file ends a hold whose function returns a continue-as-new. The function has drained its signals and built the next
@@ -17,14 +19,18 @@ import (
 // be lost. That rules out the activity that releases. Instead, the worker releases the hold once Temporal has closed the run
 // (ending.go).
 
-// leaveToWorker arranges the release without blocking beyond the current workflow task. If it returns false, the caller
+// leaveToWorker arranges the release without a further workflow task, unless it has to wait for activities.
+// If it returns false, the caller
 // has to release the hold.
 func (s *scope) leaveToWorker(ctx workflow.Context) bool {
 	if inTestEnvironment(ctx) { // there is no server that could confirm the end of the run
 		return false
 	}
 	s.requirePlugin(ctx)
-	if s.run != nil && !s.run.receivesMessages { // such a run loses no signal or update while its activities finish
+	// An activity that the function has not canceled would be dropped with the run, so it is awaited even at the price of
+	// signals. Canceled activities are awaited only if that costs none.
+	isRunning := func(s *step) bool { return !s.future.IsReady() }
+	if s.run != nil && (!s.run.receivesMessages || s.inside.hasActivity(isRunning)) {
 		s.awaitInside(ctx)
 	}
 	if !s.run.usesNewEndings(ctx) {
@@ -51,59 +57,76 @@ func (s *scope) leaveToWorker(ctx workflow.Context) bool {
 	return true
 }
 
-// maxCheckTime limits the local activity of isLost.
-const maxCheckTime = 2 * time.Second
+// hasActivity reports whether a condition holds for any activity that the function has started.
+func (in *inside) hasActivity(condition func(*step) bool) bool {
+	return slices.ContainsFunc(slices.Concat(in.steps, in.late), func(s *step) bool { return s.isActivity() && condition(s) })
+}
 
-// isLost reports whether the lock is known to be lost. It uses a local activity, which runs within the workflow task. If Redis
-// does not respond in time, the run continues as new, because waiting would lose signals.
+// isLost reports whether the lock is known to be lost. It asks Redis in a side effect. A local activity would wait for a
+// slot, possibly beyond the workflow task, and the program's interceptors could reject it.
 func (s *scope) isLost(ctx workflow.Context) (isLost bool) {
-	// Near its timeout, the SDK would complete the workflow task and start another.
-	timeout := min(maxCheckTime, workflow.GetInfo(ctx).WorkflowTaskTimeout/4)
-	ctx = workflow.WithLocalActivityOptions(ctx, workflow.LocalActivityOptions{
-		ScheduleToCloseTimeout: timeout, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1},
-	})
-	check := holdCheck{ref: s.ref}
-	if s.run != nil {
-		check.worker = s.run.worker
+	if !s.ref.IsLock() {
+		return false
 	}
-	err := workflow.ExecuteLocalActivity(workflow.WithValue(ctx, checkKey, true), check.temporalRedisCheckHold).Get(ctx, &isLost)
+	err := workflow.SideEffect(ctx, func(ctx workflow.Context) any { return s.run.checkLock(ctx, s.ref) }).Get(&isLost)
 	return err == nil && isLost
 }
 
-// holdCheck is what the local activity of isLost needs. The activity runs outside the workflow, so it must not use the scope.
-type holdCheck struct {
-	worker *Worker // nil only in a replay
-	ref    callheader.HoldRef
+// maxCheckTime is how long the checks of one workflow task may take together. Without a response from Redis, the run
+// continues as new, because a longer wait would lose signals.
+const maxCheckTime = 2 * time.Second
+
+// lockChecks is the time limit of checkLock. No command depends on it.
+type lockChecks struct {
+	task     int // the length of history when deadline was set
+	deadline time.Time
 }
 
-// temporalRedisCheckHold is the local activity of isLost. Its name is in histories, and never changes.
+// checkLock is the side effect of scope.isLost.
 //
 //workflowcheck:ignore
-func (c holdCheck) temporalRedisCheckHold(ctx context.Context) (isLost bool, _ error) {
-	service := activity.GetClient(ctx).WorkflowService()
-	c.worker.serverOfChecks.Store(&service)
-	info := activity.GetInfo(ctx)
-	return c.ref.IsLock() && c.worker.host.Holds.IsLost(ctx, info.Namespace, info.WorkflowExecution, c.ref), nil
+func (i *inbound) checkLock(ctx workflow.Context, ref callheader.HoldRef) (isLost bool) {
+	if task := i.info.GetCurrentHistoryLength(); task != i.checks.task {
+		i.checks = lockChecks{task: task, deadline: time.Now().Add(min(maxCheckTime, i.info.WorkflowTaskTimeout/4))}
+	}
+	limited, cancel := context.WithDeadline(context.Background(), i.checks.deadline)
+	defer cancel()
+	sdkside.WithoutDeadlockDetection(ctx, func() {
+		isLost = i.worker.host.Holds.IsLost(limited, i.info.Namespace, i.info.WorkflowExecution, ref)
+	})
+	return isLost
 }
 
-// scheduleCheck passes the local activity of isLost directly to the SDK. The program's interceptors might schedule an activity
-// for it, such as an audit, which would take another workflow task.
-func (i *inbound) scheduleCheck(ctx workflow.Context, activityType string) workflow.Future {
-	const off = callheader.Off
-	writeField(ctx, &callheader.Header{Policy: callheader.Policy{Config: off, Lock: off, Status: off, Pause: off}})
-	return i.sdk.ExecuteLocalActivity(ctx, activityType)
+// leftHold is a hold that the worker releases if the current workflow task closes the run.
+type leftHold struct {
+	ref             callheader.HoldRef
+	mayHaveActivity bool // an activity inside may still be running
 }
 
-// releasable returns the holds that the worker may release if the run closes now. It leaves out those in which an activity
-// may still be running. A waiter frees them a minute after the close, as after a termination.
-func (i *inbound) releasable(ctx workflow.Context) (refs []callheader.HoldRef) {
+func (i *inbound) leftHolds() (left []leftHold) {
 	for _, s := range i.unreleased {
-		i.cancels.update(ctx)
-		isRunning := func(s *step) bool { return s.isActivity() && !s.future.IsReady() }
-		hasCanceled := len(s.inside.canceled.forHeader(i.sdk.Now(ctx))) > 0
-		if !hasCanceled && !slices.ContainsFunc(s.inside.steps, isRunning) && !slices.ContainsFunc(s.inside.late, isRunning) {
-			refs = append(refs, s.ref)
+		left = append(left, leftHold{ref: s.ref, mayHaveActivity: s.inside.hasActivity((*step).mayBeOpen)})
+	}
+	return left
+}
+
+// releaseLeft releases the holds of a closed run, unless activities inside were open at its end. A waiter frees such a hold
+// a minute after the close, as after a termination.
+//
+//workflowcheck:ignore
+func releaseLeft(ctx context.Context, w *Worker, server workflowservice.WorkflowServiceClient, info *workflow.Info, left []leftHold) {
+	hadOpenActivities := sync.OnceValue(func() bool {
+		ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+		defer cancel()
+		run := &commonpb.WorkflowExecution{WorkflowId: info.WorkflowExecution.ID, RunId: info.WorkflowExecution.RunID}
+		described, err := server.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{Namespace: info.Namespace, Execution: run})
+		return err != nil || len(described.GetPendingActivities()) > 0
+	})
+	for _, hold := range left {
+		if !hold.mayHaveActivity || !hadOpenActivities() {
+			w.host.Holds.Release(ctx, info.Namespace, info.WorkflowExecution, hold.ref)
 		}
 	}
-	return refs
 }
+
+const describeTimeout = 10 * time.Second

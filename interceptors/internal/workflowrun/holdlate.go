@@ -56,6 +56,11 @@ func (s *scope) adoptLate(ctx workflow.Context) bool {
 	if len(awaited) == 0 || !s.run.usesNewEndings(ctx) {
 		return false
 	}
+	// Steps with ready futures may turn out to have closed. A worker of 1.0 could then still take the run, so later holds need
+	// markers of their own.
+	if s.run != nil && slices.ContainsFunc(awaited, func(s *step) bool { return !s.future.IsReady() }) {
+		s.run.hasEndingMarker = true
+	}
 	s.inside.steps = append(s.inside.steps, awaited...)
 	s.inside.late = nil
 	return true
