@@ -24,7 +24,7 @@ func (s Space) KindOf(key string) Kind {
 	switch family {
 	case "events", "active", "ended", "failed", "@reclaim":
 		return KindEvents
-	case "config", "index", "state", "guard", "changes", "metadata", "session":
+	case "config", "index", "uses", "state", "guard", "changes", "metadata", "session":
 		return KindConfigs
 	case "payloads":
 		return KindPayloads
