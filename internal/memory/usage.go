@@ -4,6 +4,8 @@
 // and whenever it has written 1 % of the limit, or 0.25 % from PackFrom on. It decides nothing. Package notifier reclaims
 // the memory of events, and package payloads stops storing.
 //
+// An EvictionGuard rejects the writes of package redisstate that would make Redis evict keys.
+//
 // Not for deciding whether Redis is available: package health does that.
 package memory
 
@@ -21,14 +23,17 @@ const (
 	HistoryFrom = 0.80 // new payloads go into history
 	DeleteFrom  = 0.90 // old events are dropped
 	HoldFrom    = 0.95 // new events wait
+	RejectFrom  = 0.97 // with an evicting policy, new configs, sessions, states and payloads are rejected
 )
 
 // Usage is the memory of one master. The zero value means that it is unknown.
 type Usage struct {
-	Used   int64 // bytes that count against the limit
-	Peak   int64 // most bytes in use since Redis started
-	Limit  int64 // bytes; 0 if there is none
-	Evicts bool  // at the limit, Redis evicts keys instead of rejecting writes
+	Used      int64 // bytes that count against the limit
+	Overhead  int64 // the part of Used that holds no data, such as buffers
+	Peak      int64 // most bytes in use since Redis started
+	Limit     int64 // bytes; 0 if there is none
+	Evicts    bool  // at the limit, Redis evicts keys instead of rejecting writes
+	EvictsAny bool  // it also evicts keys without a TTL
 }
 
 // Share returns the share of the limit that is in use, or 0 without a limit.
@@ -60,9 +65,11 @@ func ParseUsage(info string, fallbackLimit int64) Usage {
 	}
 	return Usage{
 		// Redis does not count the buffers for replicas and for the append-only file against its limit.
-		Used:   number("used_memory") - number("mem_not_counted_for_evict"),
-		Peak:   number("used_memory_peak"),
-		Limit:  cmp.Or(number("maxmemory"), fallbackLimit),
-		Evicts: cmp.Or(fields["maxmemory_policy"], "noeviction") != "noeviction",
+		Used:      number("used_memory") - number("mem_not_counted_for_evict"),
+		Overhead:  max(number("used_memory_overhead")-number("mem_not_counted_for_evict"), 0),
+		EvictsAny: strings.HasPrefix(fields["maxmemory_policy"], "allkeys-"),
+		Peak:      number("used_memory_peak"),
+		Limit:     cmp.Or(number("maxmemory"), fallbackLimit),
+		Evicts:    cmp.Or(fields["maxmemory_policy"], "noeviction") != "noeviction",
 	}
 }
