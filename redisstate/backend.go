@@ -16,6 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/memory"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -27,6 +28,7 @@ type backend struct {
 	envelope envelope.Envelope
 	log      *slog.Logger
 	metrics  *telemetry.Metrics
+	eviction *memory.EvictionGuard
 	closed   atomic.Bool
 	minTTL   time.Duration // reads raise a config's TTL to at least this; see storeInternals
 }
@@ -52,6 +54,7 @@ func newBackend(constructor string, client redis.UniversalClient, o Options) (*b
 		envelope: o.envelope(tel.Metrics.KeyUses),
 		log:      tel.Log,
 		metrics:  tel.Metrics,
+		eviction: memory.NewEvictionGuard(client, space, o.MaxMemory),
 	}, nil
 }
 
@@ -95,6 +98,17 @@ func (b *backend) pipeline(ctx context.Context, op operation, queue func(p redis
 	return b.retryInOutage(ctx, op, func(ctx context.Context) error {
 		err := batch.Send(ctx, b.client.Pipelined, queue)
 		return op.wrap(ctx, err)
+	})
+}
+
+// store is like pipeline, for commands that store new values. It sends them only if Redis has room for the values without
+// evicting keys.
+func (b *backend) store(ctx context.Context, op operation, send batch.Sender, values []memory.Write, queue func(p redis.Pipeliner)) error {
+	return b.retryInOutage(ctx, op, func(ctx context.Context) error {
+		if err := b.eviction.Admit(ctx, op.name, op.family, values...); err != nil {
+			return err
+		}
+		return op.wrap(ctx, batch.Send(ctx, send, queue))
 	})
 }
 

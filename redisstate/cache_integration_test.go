@@ -60,7 +60,7 @@ func TestCache_loads_states_while_Redis_rejects_writes(t *testing.T) {
 func TestCache_needs_only_the_documented_ACL_rules(t *testing.T) {
 	t.Parallel()
 	const rules = "on >worker-secret resetkeys ~temporal-redis:* resetchannels -@all " +
-		"+ping +get +set +pexpire +del +zadd +zremrangebyscore +zrem +multi +exec +mget +zcount +hset +hgetall"
+		"+ping +get +set +pexpire +del +zadd +zremrangebyscore +zrem +multi +exec +mget +zcount +hset +hgetall +info"
 	server := redistest.Start(t, redistest.WithUser("worker", strings.Fields(rules)...))
 	historyOf(t, connect(t, Options{URL: server.URLFor("worker", "worker-secret")}).Client()).run(fault{})
 	if denied, err := server.ControlClient(t).Do(t.Context(), "acl", "log").Slice(); err != nil || len(denied) > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/batch"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -103,32 +104,34 @@ func (k *configKeys) readHeaders(ctx context.Context, op operation, locations []
 	return headers, nil
 }
 
-// configsOf returns the current configs of a workflow, and its previous versions. They include
-// configs that this release cannot read; Get reports why.
-func (k *configKeys) configsOf(ctx context.Context, op operation, workflow string) (current, previous []header, err error) {
+// listedConfigs are the configs in the indexes of a workflow.
+type listedConfigs struct {
+	current  []header
+	previous []header // overwritten content
+	moved    []header // another workflow has saved them since
+}
+
+// configsOf returns the configs of a workflow. They include configs that this release cannot read; Get reports why.
+func (k *configKeys) configsOf(ctx context.Context, op operation, workflow string) (configs listedConfigs, err error) {
 	if err := checkID("workflow id", workflow); err != nil {
-		return nil, nil, op.fail(err)
+		return configs, op.fail(err)
 	}
 	listed, err := k.index.list(ctx, op, workflow)
 	if err != nil {
-		return nil, nil, err
+		return configs, err
 	}
 	headers, err := k.readHeaders(ctx, op, listed)
-	if err != nil {
-		return nil, nil, err
-	}
-
 	for _, h := range headers {
-		if moved := h.readable() && h.workflow != workflow; moved {
-			continue
-		}
-		if h.at.Digest == "" {
-			current = append(current, h)
-		} else {
-			previous = append(previous, h)
+		switch {
+		case h.readable() && h.workflow != workflow:
+			configs.moved = append(configs.moved, h)
+		case h.at.Digest == "":
+			configs.current = append(configs.current, h)
+		default:
+			configs.previous = append(configs.previous, h)
 		}
 	}
-	return current, previous, nil
+	return configs, err
 }
 
 // extend extends the TTLs of configs and their indexes. A ttl of 0 means the TTL stored with each config.
@@ -144,13 +147,20 @@ func (k *configKeys) extend(ctx context.Context, ttl time.Duration, configs []he
 			return err
 		}
 
-		// Redis rejects the ZADD if it is out of memory. That is harmless: the indexes already list
-		// the configs.
-		_ = batch.Send(ctx, k.client.Pipelined, func(p redis.Pipeliner) {
-			for _, h := range part {
-				k.index.add(ctx, p, h.workflow, h.at, ttlOf(h))
+		err = k.retryInOutage(ctx, opExtend, func(ctx context.Context) error {
+			err := batch.Send(ctx, k.client.Pipelined, func(p redis.Pipeliner) {
+				for _, h := range part {
+					k.index.add(ctx, p, h.workflow, h.at, ttlOf(h))
+				}
+			})
+			if rediserr.ReasonOf(err) == rediserr.ReasonOOM { // only the ZADDs have failed, and the indexes already list the configs
+				return nil
 			}
+			return opExtend.wrap(ctx, err)
 		})
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -164,12 +174,12 @@ func (k *configKeys) scan(ctx context.Context, scope Scope) ([]string, error) {
 	if scope.Workflow == "" {
 		return k.scanMasters(ctx, scope.Prefix)
 	}
-	current, _, err := k.configsOf(ctx, opScan, scope.Workflow)
+	listed, err := k.configsOf(ctx, opScan, scope.Workflow)
 	if err != nil {
 		return nil, err
 	}
-	ids := make([]string, len(current))
-	for i, h := range current {
+	ids := make([]string, len(listed.current))
+	for i, h := range listed.current {
 		ids[i] = h.at.ID
 	}
 	return ids, nil

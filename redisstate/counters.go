@@ -18,7 +18,7 @@ import (
 // Limits of counters and gauges.
 const (
 	// CountersTTL is how long the counters of a namespace are kept after the last write to any of
-	// them. The same holds for gauges.
+	// them. The same holds for gauges. Snapshot and Collector extend both, at most once a day.
 	CountersTTL = 30 * 24 * time.Hour
 	// MaxCounters is how many counters, and how many gauges, a Collector exports. Their names
 	// become metric label values.
@@ -181,15 +181,24 @@ type CountersSnapshot struct {
 // holds the others.
 func (c *Counters) Snapshot(ctx context.Context) (now CountersSnapshot, err error) {
 	var counters, gauges *redis.MapStringStringCmd
+	left := make(map[string]*redis.DurationCmd)
 	err = c.pipeline(ctx, opSnapshot, func(p redis.Pipeliner) {
 		counters = p.HGetAll(ctx, c.space.Counters())
 		gauges = p.HGetAll(ctx, c.space.Gauges())
+		for _, key := range []string{c.space.Counters(), c.space.Gauges()} {
+			left[key] = p.PTTL(ctx, key)
+		}
 	})
 	if err != nil {
 		return now, err
 	}
 	if err := errors.Join(counters.Err(), gauges.Err()); err != nil { // one of the keys is not a hash
 		return now, opSnapshot.wrap(ctx, err)
+	}
+	for key, ttl := range left {
+		if isDue := ttl.Val() > 0 && ttl.Val() < CountersTTL-24*time.Hour; isDue {
+			_ = c.client.Do(ctx, "pexpire", key, CountersTTL.Milliseconds(), "gt").Err() // a user that may only read still gets the numbers
+		}
 	}
 
 	var countersOK, gaugesOK bool

@@ -24,8 +24,10 @@
 //     keeps the previous version readable by its refs. The one exception, concurrent writers of the
 //     same id, is described at [Store.Set].
 //   - Every config expires, by default after 24 hours. Reading extends its TTL in the background,
-//     unless [Options.FixedTTL] is set; Extend and ExtendWorkflow extend it immediately. Only Delete,
-//     DeleteWorkflow and Redis itself can remove it earlier.
+//     unless [Options.FixedTTL] is set; Extend and ExtendWorkflow extend it immediately. The plugin also
+//     extends it while an open workflow uses it. Only Delete, DeleteWorkflow and Redis itself can remove it earlier.
+//   - If Redis has an evicting policy, a write that would make it evict keys fails with [ErrUnavailable], and a
+//     [Cache] stores no more states. This needs the command INFO, and does not apply to another program's cache.
 //   - [Options.Source] restores configs that Redis lost. The readers of a key in one process share one call of the
 //     Source, unless it takes over 5 s. The Source is not called during a Redis outage. Its result never replaces
 //     what Redis has, and a read by Ref never gets different content.

@@ -42,6 +42,8 @@ const (
 	extendDelay = 20 * time.Millisecond
 	// extendTimeout is the timeout of a background extension.
 	extendTimeout = 5 * time.Second
+	// flushTimeout is how long Close waits for the extensions that are due.
+	flushTimeout = time.Second
 	// warnMissingEvery is the shortest time between two warnings of missing configs.
 	warnMissingEvery = 10 * time.Minute
 )
@@ -111,6 +113,20 @@ func (e *ttlExtender) extendDue() {
 	missing := e.reportMissing(due, found)
 	e.metrics.TTLExtensions.WithLabelValues(telemetry.ExtensionMissing).Add(float64(missing))
 	e.metrics.TTLExtensions.WithLabelValues(telemetry.ExtensionSent).Add(float64(len(due) - missing))
+}
+
+// flush extends the configs that reads have queued. Without it, a job that exits right after its read would never extend a
+// config.
+func (e *ttlExtender) flush() {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		e.extendDue()
+	}()
+	select {
+	case <-done:
+	case <-time.After(flushTimeout):
+	}
 }
 
 // reportMissing warns of configs that are in steady use although Redis has lost them, and returns their number. A

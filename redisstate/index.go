@@ -40,24 +40,36 @@ const (
 
 // add queues commands that keep a config listed for at least ttl. A key with a digest is a previous version.
 func (x *workflowIndex) add(ctx context.Context, p redis.Pipeliner, workflow string, at Key, ttl time.Duration) {
+	const ofPrevious = true
 	switch {
-	case at.Digest != "": // previous versions are rarely written, so each write can afford a trim
-		x.addMember(ctx, p, x.space.ConfigVersions(at.ID), string(at.Digest), ttl, true)
+	case at.Digest != "":
+		x.addMember(ctx, p, x.space.ConfigVersions(at.ID), string(at.Digest), ttl, ofPrevious)
 		if workflow != "" {
-			x.addMember(ctx, p, x.space.WorkflowPreviousIndex(workflow), string(at.Digest)+" "+at.ID, ttl, true)
+			x.addMember(ctx, p, x.space.WorkflowPreviousIndex(workflow), string(at.Digest)+" "+at.ID, ttl, ofPrevious)
 		}
 	case workflow != "":
-		x.addMember(ctx, p, x.space.WorkflowIndex(workflow), at.ID, ttl, x.claimTrim(x.now()))
+		x.addMember(ctx, p, x.space.WorkflowIndex(workflow), at.ID, ttl, !ofPrevious)
 	}
 }
 
-func (x *workflowIndex) addMember(ctx context.Context, p redis.Pipeliner, index, member string, ttl time.Duration, trim bool) {
+func (x *workflowIndex) addMember(ctx context.Context, p redis.Pipeliner, index, member string, ttl time.Duration, ofPrevious bool) {
 	now := x.now()
-	if trim {
+	if ofPrevious || x.claimTrim(now) { // previous versions are rarely written, so each write can afford a trim
 		longExpired := now.Add(-trimAfter).UnixMicro()
 		p.ZRemRangeByScore(ctx, index, "-inf", strconv.FormatInt(longExpired, 10))
 	}
 	expiry := now.UnixMicro() + ttl.Microseconds()
+	// An overwrite usually creates the indexes of previous versions. A transaction keeps a broken connection from leaving
+	// them without a TTL. A pipeline of a Cluster cannot contain one; there, such an index gets its TTL with its next write.
+	_, isSingleServer := x.client.(*redis.Client)
+	if ofPrevious && isSingleServer {
+		p.Do(ctx, "multi")
+		p.Do(ctx, "zadd", index, "gt", expiry, member)
+		p.Do(ctx, "pexpire", index, ttl.Milliseconds(), "nx")
+		p.Do(ctx, "exec")
+		extendKey(ctx, p, index, ttl) // outside the transaction, which a full Redis rejects
+		return
+	}
 	p.Do(ctx, "zadd", index, "gt", expiry, member)
 	batch.Lengthen(ctx, p, index, ttl)
 }

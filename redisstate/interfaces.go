@@ -64,7 +64,8 @@ type Lifetimes interface {
 	// extends nothing.
 	Extend(ctx context.Context, ttl time.Duration, keys ...Key) (int, error)
 	// ExtendWorkflow extends the TTLs, as Extend does, of all configs of a workflow, overwritten content
-	// included, and returns how many current configs it has.
+	// included, and returns how many current configs it has. It also extends the configs that another
+	// workflow has saved since, but does not count them.
 	ExtendWorkflow(ctx context.Context, workflow string, ttl time.Duration) (int, error)
 	// DeleteWorkflow removes all configs of a workflow, overwritten content included, and returns
 	// how many current configs it had. Configs that were moved to another workflow are kept. Other

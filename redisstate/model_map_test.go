@@ -14,6 +14,7 @@ type model struct {
 	previous map[Ref]modelEntry
 	indexes  map[string]*modelIndex // of previous versions, by workflow
 	contents map[Ref]int            // of every reference that Set has returned
+	saved    map[[2]string]bool     // by each workflow and id that Set was called with
 }
 
 // modelEntry is a config in the model.
@@ -36,6 +37,7 @@ func newModel() *model {
 		previous: map[Ref]modelEntry{},
 		indexes:  map[string]*modelIndex{},
 		contents: map[Ref]int{},
+		saved:    map[[2]string]bool{},
 	}
 }
 
@@ -128,6 +130,7 @@ func (m *model) set(ref Ref, e modelEntry) {
 	}
 	m.current[ref.ID] = e
 	m.contents[ref] = e.value
+	m.saved[[2]string{e.workflow, ref.ID}] = true
 }
 
 // keepPrevious keeps the overwritten content of an id as a previous version.

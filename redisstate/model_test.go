@@ -255,6 +255,21 @@ func (r modelRun) extendWorkflow(t *rapid.T) {
 		r.model.extendPrevious(ref, ttl) // not the same content as a current config, which may belong to another workflow
 		r.wantTTL(t, ref.Key())
 	}
+
+	// Configs that another workflow has saved since are extended as long as the index lists them, which the model does not know.
+	wasExtended := func(at Key, e modelEntry) bool {
+		return r.model.saved[[2]string{workflow, at.ID}] && r.exact.client.PTTL(r.ctx, configName(r.exact.space, at)).Val() > e.expires-r.model.now
+	}
+	for _, id := range r.model.currentOf("") {
+		if wasExtended(ID(id), r.model.current[id]) {
+			r.model.extend(ID(id), ttl)
+		}
+	}
+	for ref, e := range r.model.previous {
+		if wasExtended(ref.Key(), e) {
+			r.model.extendPrevious(ref, ttl)
+		}
+	}
 }
 
 func (r modelRun) passTime(t *rapid.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/uses"
 	"github.com/compozy/temporal-redis/redisstate/internal/nearcache"
 )
 
@@ -23,6 +24,7 @@ type Store struct {
 	writer *configWriter
 	loader *sourceLoader
 	keys   *configKeys
+	uses   useReporter
 
 	storePart
 }
@@ -32,6 +34,12 @@ type storeInternals struct {
 	// MinTTL points to the store's minimum TTL. Reading a config that was saved with a shorter TTL extends it to this
 	// one. Set it before the store is first used.
 	MinTTL *time.Duration
+	// Recorder points to what records the store's uses by workflows. Set it before the store is first used.
+	Recorder **uses.Recorder
+	// TTL is Options.TTL, or its default.
+	TTL time.Duration
+	// Near is the near cache.
+	Near interface{ Clear() }
 }
 
 type storePart = private.Part[storeInternals]
@@ -64,18 +72,22 @@ func NewStore(client redis.UniversalClient, o Options) (*Store, error) {
 	}
 
 	index := &workflowIndex{backend: b, now: time.Now}
-	s := &Store{backend: b, storePart: private.NewPart(storeInternals{MinTTL: &b.minTTL})}
+	s := &Store{backend: b}
+	s.storePart = private.NewPart(storeInternals{MinTTL: &b.minTTL, Recorder: &s.uses.recorder, TTL: b.settings.TTL, Near: cache})
 	s.keys = &configKeys{backend: b, index: index}
 	s.near = &nearConfigs{cache: cache, extender: newTTLExtender(b, s.keys)}
 	s.reader = newConfigReader(b, s.near)
-	s.writer = &configWriter{backend: b, index: index, near: s.near}
+	s.writer = &configWriter{backend: b, index: index, near: s.near, uses: &s.uses}
 	s.loader = newSourceLoader(b, s.reader, s.writer, s.near)
 	return s, nil
 }
 
-// Close closes the store; later calls return ErrClosed. It cancels Source loads and TTL extensions
-// that are in flight. The client stays open. Closing twice is safe.
+// Close closes the store; later calls return ErrClosed. It cancels Source loads, and waits up to a second
+// for the TTL extensions that reads have made due. The client stays open. Closing twice is safe.
 func (s *Store) Close() error {
+	if !s.closed.Load() {
+		s.near.extender.flush()
+	}
 	wasClosed := s.closed.Swap(true)
 	if wasClosed {
 		return nil
@@ -92,6 +104,7 @@ func (s *Store) Get(ctx context.Context, key Key) (Config, error) {
 		return Config{}, opGet.fail(ErrClosed)
 	}
 	if config, ok := s.near.get(key); ok {
+		s.uses.readConfig(ctx, config.Ref)
 		return config, nil
 	}
 	if err := key.check(); err != nil {
@@ -100,6 +113,9 @@ func (s *Store) Get(ctx context.Context, key Key) (Config, error) {
 	r := &configRead{key: key}
 	if err := s.read(ctx, []*configRead{r}); err != nil {
 		return Config{}, err
+	}
+	if r.err == nil {
+		s.uses.readConfig(ctx, r.config.Ref)
 	}
 	return r.config, r.err
 }
@@ -130,6 +146,9 @@ func (s *Store) GetMany(ctx context.Context, keys ...Key) (map[Key]Config, error
 				errs = append(errs, r.err)
 			}
 		}
+	}
+	for _, config := range found {
+		s.uses.readConfig(ctx, config.Ref)
 	}
 	return found, errors.Join(errs...)
 }
@@ -227,11 +246,11 @@ func (s *Store) Delete(ctx context.Context, keys ...Key) (int, error) {
 // config to another workflow at that moment, it may be removed too, without an error for that
 // writer.
 func (s *Store) DeleteWorkflow(ctx context.Context, workflow string) (int, error) {
-	current, previous, err := s.keys.configsOf(ctx, opDelete, workflow)
+	listed, err := s.keys.configsOf(ctx, opDelete, workflow)
 	if err != nil {
 		return 0, err
 	}
-	return len(current), s.remove(ctx, slices.Concat(current, previous))
+	return len(listed.current), s.remove(ctx, slices.Concat(listed.current, listed.previous))
 }
 
 // remove deletes configs from Redis and from this process's near cache. The indexes of workflows still list
@@ -325,11 +344,16 @@ func (s *Store) ExtendWorkflow(ctx context.Context, workflow string, ttl time.Du
 	if _, err := s.ttlOrDefault(ttl); err != nil {
 		return 0, opExtend.fail(err)
 	}
-	current, previous, err := s.keys.configsOf(ctx, opExtend, workflow)
+	listed, err := s.keys.configsOf(ctx, opExtend, workflow)
 	if err != nil {
 		return 0, err
 	}
-	return len(current), s.keys.extend(ctx, ttl, slices.Concat(current, previous))
+	all := slices.Concat(listed.current, listed.previous, listed.moved)
+	for _, h := range listed.moved { // this workflow's refs may still name the config, so it stays in both indexes
+		h.workflow = workflow
+		all = append(all, h)
+	}
+	return len(listed.current), s.keys.extend(ctx, ttl, all)
 }
 
 // maxBatch is the maximum number of configs or names in one pipeline.

@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/internal/memory"
 )
 
 var (
@@ -45,7 +46,11 @@ func (s *Store) writeMetadata(ctx context.Context, op operation, name string, da
 	set := []any{"set", s.space.Metadata(name), raw, "px", ttl.Milliseconds()}
 	set = append(set, condition...)
 	var reply *redis.Cmd
-	err := s.pipeline(ctx, op, func(p redis.Pipeliner) { reply = p.Do(ctx, set...) })
+	values := []memory.Write{{Key: s.space.Metadata(name), Bytes: len(raw)}}
+	err := s.store(ctx, op, s.client.Pipelined, values, func(p redis.Pipeliner) {
+		reply = p.Do(ctx, set...)
+		s.uses.queueKey(ctx, p, s.space.Metadata(name), ttl)
+	})
 	if err != nil {
 		return false, err
 	}
@@ -80,6 +85,7 @@ func (s *Store) Metadata(ctx context.Context, name string) ([]byte, error) {
 		return nil, opMetadata.failFor(name, err)
 	}
 
+	s.uses.readKey(ctx, s.space.Metadata(name), ttl)
 	extensionDue := left.Val() < ttl-ttl/extensionsPerTTL
 	if extensionDue && !s.settings.FixedTTL {
 		_ = s.client.Do(ctx, "pexpire", s.space.Metadata(name), ttl.Milliseconds(), "gt").Err() // a later read tries again

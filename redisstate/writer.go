@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/internal/memory"
 )
 
 // configWriter writes configs to Redis, lists them in their workflows' indexes, and adds them to the
@@ -18,6 +19,7 @@ type configWriter struct {
 	*backend
 	index *workflowIndex
 	near  *nearConfigs
+	uses  *useReporter
 }
 
 // configWrite is a pending write of one entry of Set or Add.
@@ -137,12 +139,17 @@ func nextPipeline(writes []*configWrite) []*configWrite {
 }
 
 // create writes the ids that have no content yet. For the others, the replies contain the existing
-// value. It adds all ids to their indexes.
+// value. It adds all ids to their indexes, and records their uses.
 func (cw *configWriter) create(ctx context.Context, op operation, batch []*configWrite) error {
-	return cw.pipeline(ctx, op, func(p redis.Pipeliner) {
+	values := make([]memory.Write, len(batch))
+	for i, w := range batch {
+		values[i] = memory.Write{Key: cw.space.Config(w.Ref.ID), Bytes: len(w.raw)}
+	}
+	return cw.store(ctx, op, cw.client.Pipelined, values, func(p redis.Pipeliner) {
 		for _, w := range batch {
 			cw.write(ctx, p, w, "px", w.value.TTL.Milliseconds(), "nx")
 		}
+		cw.uses.queueConfigs(ctx, p, batch)
 	})
 }
 

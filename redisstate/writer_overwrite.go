@@ -10,6 +10,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/envelope"
+	"github.com/compozy/temporal-redis/internal/memory"
 )
 
 // When an id is overwritten with different content, its previous version moves to a key that
@@ -19,6 +20,7 @@ import (
 // afterReplacing queue their commands. An empty pipeline takes no round trip.
 func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) error {
 	var unchanged, replacements []*replacement
+	var copies []memory.Write // on a Cluster, a previous version may go to another master
 	for _, w := range writes {
 		old, existed := cw.oldValue(w)
 		if !existed {
@@ -30,9 +32,12 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 			continue
 		}
 		replacements = append(replacements, r)
+		if old.otherContentThan(w) {
+			copies = append(copies, memory.Write{Key: configName(cw.space, Key{ID: w.Ref.ID, Digest: toDigest(old.Sum)}), Bytes: len(old.raw)})
+		}
 	}
 
-	err := cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
+	err := cw.store(ctx, opSet, cw.client.Pipelined, copies, func(p redis.Pipeliner) {
 		for _, r := range unchanged {
 			name := cw.space.Config(r.Ref.ID)
 			extendKey(ctx, p, name, r.value.TTL)
@@ -78,6 +83,7 @@ type replacement struct {
 	*configWrite
 	old     storedValue
 	oldLeft *redis.DurationCmd // remaining TTL of old; after Extend it can exceed old.TTL
+	copied  *redis.Cmd         // reply to the SET that stores old as a previous version; redis.Nil if a copy existed
 }
 
 // storedValue is a config with its bytes in Redis.
@@ -125,7 +131,7 @@ func (cw *configWriter) isUpToDate(old storedValue, w *configWrite) bool {
 func (cw *configWriter) beforeReplacing(ctx context.Context, p redis.Pipeliner, r *replacement) {
 	if r.old.otherContentThan(r.configWrite) {
 		r.oldLeft = p.PTTL(ctx, cw.space.Config(r.Ref.ID))
-		cw.keepPrevious(ctx, p, r.Ref.ID, r.old, r.old.TTL)
+		r.copied = cw.keepPrevious(ctx, p, r.Ref.ID, r.old, r.old.TTL)
 	}
 }
 
@@ -142,10 +148,13 @@ func (cw *configWriter) replace(ctx context.Context, p redis.Pipeliner, r *repla
 		r.oldLeft = p.PTTL(ctx, name)
 		r.value.TTL = max(r.value.TTL, r.old.TTL)
 		r.raw = r.value.Encode(cw.envelope, r.Ref.ID)
-		cw.write(ctx, p, r.configWrite, "keepttl")
+		cw.write(ctx, p, r.configWrite, "xx", "keepttl") // without XX, it could create a key without a TTL
 		batch.Lengthen(ctx, p, name, r.value.TTL)
 
 	default:
+		if errors.Is(r.copied.Err(), redis.Nil) {
+			cw.replacePrevious(ctx, p, r.Ref.ID, r.old)
+		}
 		if left := r.oldLeft.Val(); left > r.old.TTL { // beforeReplacing did not know the remaining TTL yet
 			cw.keepPrevious(ctx, p, r.Ref.ID, r.old, left)
 		}
@@ -161,20 +170,32 @@ func (cw *configWriter) afterReplacing(ctx context.Context, p redis.Pipeliner, r
 		cw.index.add(ctx, p, r.value.Workflow, ID(r.Ref.ID), left)
 	}
 
+	if hasExpired := r.old.sameContentAs(r.configWrite) && r.isNew(); hasExpired {
+		p.Do(ctx, "set", cw.space.Config(r.Ref.ID), r.raw, "nx", "px", r.value.TTL.Milliseconds())
+	}
+
 	// Another writer may have saved the id in between, and has refs to the content that was just overwritten. Keep that
 	// content as a previous version too.
 	replaced, existed := cw.oldValue(r.configWrite)
 	byAnotherWriter := existed && !bytes.Equal(replaced.raw, r.old.raw)
 	if byAnotherWriter && replaced.otherContentThan(r.configWrite) {
 		cw.keepPrevious(ctx, p, r.Ref.ID, replaced, max(replaced.TTL, left))
+		cw.replacePrevious(ctx, p, r.Ref.ID, replaced)
 	}
 }
 
-// keepPrevious queues commands that store a previous version for at least ttl. It replaces an
-// existing copy, which may be encrypted under an older key or belong to another workflow.
-func (cw *configWriter) keepPrevious(ctx context.Context, p redis.Pipeliner, id string, v storedValue, ttl time.Duration) {
+// keepPrevious queues commands that store a previous version for at least ttl. The SET includes the TTL, so that a broken
+// connection cannot leave a key that never expires. The reply is redis.Nil if there was a copy, which is only extended.
+func (cw *configWriter) keepPrevious(ctx context.Context, p redis.Pipeliner, id string, v storedValue, ttl time.Duration) *redis.Cmd {
 	at := Key{ID: id, Digest: toDigest(v.Sum)}
+	ttl = max(ttl, time.Millisecond) // the TTL in a newer format is unknown, and replace then corrects it
 	cw.index.add(ctx, p, v.Workflow, at, ttl)
-	p.Do(ctx, "set", configName(cw.space, at), v.raw, "keepttl")
-	batch.Lengthen(ctx, p, configName(cw.space, at), ttl)
+	batch.Lengthen(ctx, p, configName(cw.space, at), ttl) // first, so that a copy cannot expire right after the SET has found it
+	return p.Do(ctx, "set", configName(cw.space, at), v.raw, "nx", "px", ttl.Milliseconds())
+}
+
+// replacePrevious queues a command that replaces an existing copy of a previous version, which may be encrypted under an
+// older key or belong to another workflow.
+func (cw *configWriter) replacePrevious(ctx context.Context, p redis.Pipeliner, id string, v storedValue) {
+	p.Do(ctx, "set", configName(cw.space, Key{ID: id, Digest: toDigest(v.Sum)}), v.raw, "xx", "keepttl")
 }

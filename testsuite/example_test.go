@@ -55,7 +55,6 @@ func Example_source() {
 	prompt := redisstate.Entry{ID: "prompt", Value: "Be brief."}
 	var loads atomic.Int32
 	var options testsuite.Options
-	options.Plugin.Redis.NearCacheBytes = -1 // otherwise the config stays in memory, and needs no Source
 	options.Plugin.Redis.Source = redisstate.SourceFunc(func(context.Context, redisstate.Key) (redisstate.Entry, error) {
 		if loads.Add(1) == 1 {
 			return redisstate.Entry{}, errors.New("the database is restarting")

@@ -237,12 +237,13 @@ func (h *harness) occupy(name string, leases int, options ...locking.Option) (re
 	return release
 }
 
-// FlushRedis deletes all data in the environment's Redis, like FLUSHALL. Call it from an activity to test whether
-// Options.Source regenerates the configs. Configs that the process has saved or read stay in its memory, unless
-// Plugin.Redis.NearCacheBytes is -1. FlushRedis fails the test if Plugin.Redis selects another Redis.
+// FlushRedis deletes all data in the environment's Redis, like FLUSHALL, and the configs in the process's memory, as on a
+// new worker. Call it to test whether Options.Source regenerates the configs. FlushRedis fails the test if Plugin.Redis
+// selects another Redis.
 func (h *harness) FlushRedis() {
 	h.t.Helper()
 	h.requireOwnRedis("FlushRedis").server.FlushAll()
+	private.Of(h.store).Near.Clear()
 }
 
 // StopRedis simulates an outage of the environment's Redis until StartRedis: it resets connections

@@ -50,7 +50,7 @@ func chargeTwice(ctx workflow.Context, ref redisstate.Ref) (int, error) {
 // chargeAroundAFlush runs chargeTwice on a worker with the given source, which may be nil.
 func chargeAroundAFlush(t *testing.T, source redisstate.Source) (total int, err error) {
 	t.Helper()
-	options := redisstate.Options{NearCacheBytes: -1, Source: source}
+	options := redisstate.Options{Source: source}
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{Plugin: worker.Options{Redis: options}})
 	env.RegisterActivity(charge)
 	env.RegisterActivityWithOptions(func(context.Context) error {

@@ -278,28 +278,29 @@ func extendsByUse(tb testing.TB, b ConfigStoreBackend) {
 }
 
 // Overwritten content also belongs to the workflow. A config that another workflow has saved since
-// does not.
+// does not, although ExtendWorkflow may extend it.
 func extendsAndDeletesWorkflow(tb testing.TB, b ConfigStoreBackend) {
 	s := b.open(tb)
 	old := s.save("a", v1)
 	current := s.save("a", v2)
 	s.save("moved", v1)
 	moved := s.saveFor("other", "moved", v1)
+	unrelated := s.saveFor("other", "unrelated", v1)
 	b.Pass(tb, shortTTL/2)
 
 	wantEqual(tb, "extended configs of the workflow", s.extendWorkflow(testWorkflow, 4*shortTTL), 1)
 	wantEqual(tb, "extended contents", s.extend(2*shortTTL, old, current, redisstate.ID("missing")), 2)
 	s.wantTTL(4*shortTTL, old, current) // the second call has not shortened it
-	s.wantTTL(shortTTL/2, moved)
-	wantEqual(tb, "configs extended by their own TTL", s.extend(defaultTTL, moved), 1)
-	s.wantTTL(shortTTL, moved)
+	s.wantTTL(shortTTL/2, unrelated)
+	wantEqual(tb, "configs extended by their own TTL", s.extend(defaultTTL, unrelated), 1)
+	s.wantTTL(shortTTL, unrelated)
 
 	wantEqual(tb, "deleted configs of the workflow", b.open(tb).removeWorkflow(testWorkflow), 1)
 	wantEqual(tb, "deleted configs of a second call", s.removeWorkflow(testWorkflow), 0)
 	reader := b.open(tb)
 	reader.wantMissing(old, current)
 	reader.wantConfig(moved, v1)
-	reader.wantIDs(ofAllWorkflows, "moved")
+	reader.wantIDs(ofAllWorkflows, "moved", "unrelated")
 }
 
 func keepsMetadata(tb testing.TB, b ConfigStoreBackend) {

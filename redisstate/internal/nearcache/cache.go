@@ -76,6 +76,9 @@ func (c *Cache[V]) Add(key Key, value V) {
 // Drop removes a config.
 func (c *Cache[V]) Drop(key Key) { c.entries.Invalidate(key) }
 
+// Clear empties the cache.
+func (c *Cache[V]) Clear() { c.entries.InvalidateAll() }
+
 // Close empties the cache and stops its goroutines.
 func (c *Cache[V]) Close() {
 	c.entries.InvalidateAll()
