@@ -9,8 +9,8 @@
 // subscribers. [Fence] returns the fencing token, with which a database can reject the writes of a stale lock holder.
 // [Spend] charges tokens to the budget of the task queue, and [Backoff] makes all workers wait after a 429.
 //
-// In a workflow: [PinConfigs] turns config ids into refs, [DeleteConfigs] deletes configs, and [KeepConfigs] keeps the
-// configs and the session of a long-running workflow from expiring. These run activities that the plugin registers on
+// In a workflow: [PinConfigs] turns config ids into refs, [DeleteConfigs] deletes configs, and [KeepConfigs] keeps
+// data from expiring if the workers may not list workflows. These run activities that the plugin registers on
 // every worker.
 //
 // Promises: Config returns the JSON value that the ref names, and no other attempt sees changes to it.

@@ -36,7 +36,8 @@ type PublisherOptions struct {
 	// SnapshotTasks is the number of tasks that the snapshot of a workflow id keeps, 16 to
 	// 1,000,000. Above it, the oldest finished tasks are removed first. Defaults to 5,000.
 	SnapshotTasks int
-	// Retention is how long log and snapshot are kept after the last event, at least 1 s.
+	// Retention is how long log and snapshot are kept after the last event, at least 1 s. The plugin keeps
+	// those of open workflows.
 	// Defaults to 24 h.
 	Retention time.Duration
 	// Buffer is the number of events that may wait in memory until they are sent, at least 16.

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,6 +27,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/worker"
 )
 
 // A real Prometheus scrapes one worker, and evaluates the rules of deploy/. An alert is pending or firing while its
@@ -127,6 +129,29 @@ func TestAlertFindsWorkersThatDoNotShareLocks(t *testing.T) {
 	testinfra.EventuallyContext(firing, t, "the alert", func() bool { return len(p.query(t, alerts+`, job="split", alertstate="firing"}`)) > 0 })
 	wantSilence()
 	t.Log(p.query(t, `redis_locks_info or `+alerts+`}`))
+}
+
+// Temporal denies the listing to the workers of one job. The test does not wait out the five minutes of the rule.
+func TestAlertsFindDeniedSweepsAndMissingConfigs(t *testing.T) {
+	t.Parallel()
+	var isAllowed atomic.Bool
+	everyFiveSeconds := func(o *worker.Options) { o.ExternalPayloads.TTL = 20 * time.Second }
+	denied, control := newSetup(t, redistest.Start(t).URL(), everyFiveSeconds), newSetup(t, redistest.Start(t).URL(), everyFiveSeconds)
+	denied.beforeRequests(t, denyLists(&isAllowed))
+	denied.serve(t, sdkworker.Options{}, succeed)
+	control.serve(t, sdkworker.Options{}, succeed)
+	p := startPrometheus(t, time.Second, map[string][]*setup{"denied": {denied}, "control": {control}})
+	const overdue, missing = `ALERTS{alertname="TemporalRedisSweepOverdue"`, `ALERTS{alertname="TemporalRedisConfigsMissing"`
+	p.until(t, overdue+`, job="denied"} and on () (redis_sweep_age_seconds{job="denied"} > 20) unless on () `+overdue+`, job="control"}`)
+	isAllowed.Store(true)
+	p.until(t, `absent(`+overdue+`})`)
+
+	work := calls{N: 1, Options: attempts(1), Config: control.saveAnyConfig(t.Context(), t)}
+	must(t, control.run(testContext(t), t, callActivities, work))
+	if err := denied.run(testContext(t), t, callActivities, work); err == nil { // it has another Redis
+		t.Fatal("the activity has found its config")
+	}
+	p.until(t, missing+`, job="denied", reason="not_found", alertstate="firing"} unless on () `+missing+`, job="control"}`)
 }
 
 // fillNearly makes a Redis 96 % full, with a key that is not the plugin's.

@@ -148,7 +148,7 @@ func TestRepeatedErrorsOfAProxyDoNotMakeAConfigUnusable(t *testing.T) {
 	ctx := testContext(t)
 	var failures, attempt atomic.Int32
 	s := flakyProxy{fails: func(cmd redis.Cmder) bool {
-		return strings.Contains(fmt.Sprint(cmd.Args()...), "the-prompt") && failures.Add(-1) >= 0
+		return cmd.Name() == "pttl" && strings.Contains(fmt.Sprint(cmd.Args()...), "the-prompt") && failures.Add(-1) >= 0
 	}}.setup(t)
 	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
 		attempt.Store(activity.GetInfo(ctx).Attempt)

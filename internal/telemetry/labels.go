@@ -22,6 +22,12 @@ const (
 	SourceFailed   = "failed"
 )
 
+// Label values of Metrics.ActivityConfigFailures.
+const (
+	ConfigNotFound = "not_found"
+	ConfigMismatch = "source_mismatch" // the Source has returned other content than the reference names
+)
+
 // Label values of Metrics.TTLExtensions.
 const (
 	ExtensionSent    = "sent"

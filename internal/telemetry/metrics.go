@@ -14,6 +14,8 @@ type Metrics struct {
 	StateCache                          *prometheus.CounterVec
 	SourceLoads, TTLExtensions, KeyUses *prometheus.CounterVec
 
+	SweepAge *SweepAge
+
 	OpDuration             *prometheus.HistogramVec
 	HealthState            *prometheus.GaugeVec
 	Outages, OutageSeconds *prometheus.CounterVec
@@ -43,6 +45,7 @@ type Metrics struct {
 	PublishDrops              prometheus.Counter
 
 	ActivityRetries, ActivityPause *prometheus.CounterVec
+	ActivityConfigFailures         *prometheus.CounterVec
 	ActivitiesHolding              prometheus.Gauge
 	ActivityLockWait               prometheus.Histogram
 }
@@ -134,6 +137,7 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 		EvictingServers: r.gaugeVec("redis_evicting_servers",
 			"Servers of the client that evict keys when their memory is full, as found at the start.", "client"),
 	}
+	m.registerExpiry(r)
 	m.registerQueueLimits(r)
 	m.registerProviders(r)
 	m.registerMemory(r)
@@ -141,6 +145,13 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	r.gauge("redis_paused_polls", "Always 0.")
 	r.counters("redis_near_cache_total", "Always 0.", "event", "filled", "overtaken", "bell", "flushed")
 	return m, r.err
+}
+
+// registerExpiry registers the metrics that show that configs are about to expire, or are gone.
+func (m *Metrics) registerExpiry(r *registrar) {
+	m.SweepAge = register(r, newSweepAge())
+	m.ActivityConfigFailures = r.counters("redis_activity_config_failures_total",
+		"Activity attempts that failed because a config is gone, by reason.", "reason", ConfigNotFound, ConfigMismatch)
 }
 
 // registerQueueLimits registers the metrics of queue limits. The label task_queue has few values: only the queues that

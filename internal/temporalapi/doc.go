@@ -8,8 +8,10 @@
 //	errtype        the types of the errors that the plugin returns to Temporal
 //	history        how a run ended, from the event that closed its history
 //	holdsweep      frees the holds of workflows that have closed without a release
+//	openworkflows  keeps the data of open workflows and schedules from expiring
 //	payloads       large payloads in Redis instead of history
 //	queuelimit     limits of task queues: a worker takes a permit before it polls
+//	refsearch      finds the references to configs in arguments and results
 //	routing        requests about workflows and task queues whose names are not ASCII
 //	sdkside        the way past a program's own interceptors, to the SDK
 //	slotinfo       the arguments with which our slot suppliers call the ones that they wrap

@@ -7,6 +7,7 @@
 //	devserver             a Temporal development server
 //	pgtest                a PostgreSQL server
 //	mockprovider          an account at a model provider, with its rate limits
+//	mockvisibility        a Temporal server that only lists open workflows
 //	standin               the few names of Anthropic's SDK that the manual's samples use
 //	servicestack          examples/service with all its servers
 //	apilist               the program that lists the exported API

@@ -8,6 +8,7 @@ import (
 
 	"github.com/compozy/temporal-redis/interceptors/internal/events"
 	"github.com/compozy/temporal-redis/internal/bridge/reason"
+	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
 	"github.com/compozy/temporal-redis/internal/temporalapi/errtype"
@@ -118,4 +119,20 @@ func faultOf(c *call, err error) *fault {
 		return nil
 	}
 	return f
+}
+
+// configFailureOf returns the label of Metrics.ActivityConfigFailures for the error of an attempt, or "" if it has not
+// failed for lack of a config. That includes a config that the user's code has read. f is the error's fault, or nil.
+func configFailureOf(f *fault, err error) (reason string) {
+	if err == nil {
+		return ""
+	}
+	missing, isMissing := errors.AsType[*redisstate.MissingError](err)
+	switch {
+	case errors.Is(err, redisstate.ErrSourceMismatch):
+		return telemetry.ConfigMismatch
+	case isMissing && missing.Family == "config", f != nil && f.errType == errtype.ConfigNotFound, errtype.Is(err, errtype.ConfigNotFound):
+		return telemetry.ConfigNotFound
+	}
+	return ""
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/outage"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/memory"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
@@ -85,7 +86,8 @@ func (s storeWaiter) wait(call context.Context, err error) (retry bool) {
 	}
 
 	go s.cancelAfterWorkerStops(ctx, s.sdk.GetWorkerStopChannel(s.code), cancel)
-	if !s.waitForRedis(ctx, func() bool { return false }) {
+	isUnavailable := func() bool { return s.redisIsUnavailable() || memory.IsStillFull(ctx, err) }
+	if !s.pauseWhile(ctx, isUnavailable, func() bool { return false }) {
 		if s.watchesOutage.CompareAndSwap(false, true) {
 			go s.publishRunningAfterOutage()
 		}

@@ -230,6 +230,11 @@ const checkEvery = 200 * time.Millisecond
 // waitForRedis waits until Redis is not known to be unavailable. It returns false if ctx is done before that, or
 // if leaves returns true. Any goroutine may call it.
 func (w *waiter) waitForRedis(ctx context.Context, leaves func() bool) bool {
+	return w.pauseWhile(ctx, w.redisIsUnavailable, leaves)
+}
+
+// pauseWhile is waitForRedis with another test for the outage.
+func (w *waiter) pauseWhile(ctx context.Context, isUnavailable, leaves func() bool) bool {
 	w.status.publish(ctx, notifier.StatusPaused, reasonRedis)
 	worker := w.worker
 	started := time.Now()
@@ -243,7 +248,7 @@ func (w *waiter) waitForRedis(ctx context.Context, leaves func() bool) bool {
 	}()
 
 	for backoff.Sleep(ctx, backoff.Jitter(checkEvery)) {
-		if !w.redisIsUnavailable() {
+		if !isUnavailable() {
 			return true
 		}
 		if leaves() {

@@ -22,6 +22,11 @@ func DataConverterOf(c client.Client) converter.DataConverter {
 	return unexported[converter.DataConverter](field(reflect.ValueOf(c), "dataConverter"))
 }
 
+// NamespaceOf returns the namespace of a client.
+func NamespaceOf(c client.Client) string {
+	return unexported[string](field(reflect.ValueOf(c), "namespace"))
+}
+
 // InterceptorsOf returns the connection of a client, and all its gRPC interceptors as one.
 func InterceptorsOf(c client.Client) (*grpc.ClientConn, grpc.UnaryClientInterceptor) {
 	conn := field(reflect.ValueOf(c), "conn")
