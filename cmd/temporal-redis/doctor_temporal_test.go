@@ -48,6 +48,20 @@ func (f stub) UpdateActivityOptions(
 	return nil, f.options
 }
 
+func (stub) ListWorkflowExecutions(
+	context.Context, *workflowservice.ListWorkflowExecutionsRequest,
+) (*workflowservice.ListWorkflowExecutionsResponse, error) {
+	return &workflowservice.ListWorkflowExecutionsResponse{}, nil
+}
+
+func (stub) ListSchedules(context.Context, *workflowservice.ListSchedulesRequest) (*workflowservice.ListSchedulesResponse, error) {
+	return &workflowservice.ListSchedulesResponse{}, nil
+}
+
+func (stub) DescribeSchedule(context.Context, *workflowservice.DescribeScheduleRequest) (*workflowservice.DescribeScheduleResponse, error) {
+	return nil, grpcstatus.Error(codes.NotFound, "no such schedule")
+}
+
 func (f stub) ListTaskQueuePartitions(
 	context.Context, *workflowservice.ListTaskQueuePartitionsRequest,
 ) (*workflowservice.ListTaskQueuePartitionsResponse, error) {
@@ -69,6 +83,22 @@ func (f stub) ListWorkers(_ context.Context, r *workflowservice.ListWorkersReque
 		answer.NextPageToken = make([]byte, page+1)
 	}
 	return answer, nil
+}
+
+// unlisting is a server that denies the listing of workflows.
+type unlisting struct{ stub }
+
+func (unlisting) ListWorkflowExecutions(
+	context.Context, *workflowservice.ListWorkflowExecutionsRequest,
+) (*workflowservice.ListWorkflowExecutionsResponse, error) {
+	return nil, grpcstatus.Error(codes.PermissionDenied, "Request unauthorized.")
+}
+
+func TestDoctor_fails_if_Temporal_denies_the_listing_of_workflows(t *testing.T) {
+	t.Parallel()
+	env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
+	_, found := runDoctor(t, env, "--temporal", serveStub(t, unlisting{stub{version: "1.31.0"}}))
+	wantFinding(t, found, "temporal listing", statusFail, "waiting workflows lose their configs")
 }
 
 func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {

@@ -237,3 +237,27 @@ groups:
           summary: "{{ $labels.job }} deletes the events of {{ $labels.state }} workflows to free memory in Redis"
           description: "Deleting the events of successful workflows is not enough. temporal-redis doctor shows what takes the memory, and which option helps."
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalrediseventlogslost
+
+      # Data expires three intervals after the last sweep at the earliest. So with the defaults, this fires 9 hours before that.
+      - alert: TemporalRedisSweepOverdue
+        expr: max by (job) (redis_sweep_age_seconds / (redis_sweep_interval_seconds > 0)) > 1.5
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The configs, sessions and events of the waiting workflows of {{ $labels.job }} are not being extended, and will expire"
+          description: "The workers' log has the reason. temporal-redis doctor checks that Temporal allows the listing of workflows."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredissweepoverdue
+
+      # A new worker can count its first failure before its first scrape, which increase() would miss.
+      - alert: TemporalRedisConfigsMissing
+        expr: |
+          sum by (job, reason) (
+            increase(redis_activity_config_failures_total[10m]) > 0
+            or
+            (redis_activity_config_failures_total > 0 unless last_over_time(redis_activity_config_failures_total[1h] offset 10m))
+          )
+        labels: { severity: critical }
+        annotations:
+          summary: "Activities of {{ $labels.job }} fail because a config is gone ({{ $labels.reason }})"
+          description: "The error of the failed activity names the config. Save it again, or correct the Source."
+          runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisconfigsmissing

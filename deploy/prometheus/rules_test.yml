@@ -281,3 +281,24 @@ tests:
               summary: Redis (lock-2) or a part of it is unavailable for 1 processes of ill
               description: Work continues while a majority of the lock masters is available. The workers' log has the address and the reason.
               runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisaway
+
+  - interval: 1m
+    input_series:
+      # The last sweep was 9 hours ago, and 6. A process without a client has no interval.
+      - { series: 'redis_sweep_age_seconds{job="ill"}', values: "32400+60x30" }
+      - { series: 'redis_sweep_interval_seconds{job="ill"}', values: "21600x30" }
+      - { series: 'redis_sweep_age_seconds{job="well",instance="a"}', values: "21600+60x30" }
+      - { series: 'redis_sweep_interval_seconds{job="well",instance="a"}', values: "21600x30" }
+      - { series: 'redis_sweep_age_seconds{job="well",instance="b"}', values: "0x30" }
+      - { series: 'redis_sweep_interval_seconds{job="well",instance="b"}', values: "0x30" }
+      # A failure now, one before a new worker's first scrape, and one longer ago than ten minutes.
+      - { series: 'redis_activity_config_failures_total{job="ill",reason="not_found"}', values: "0x25 1x5" }
+      - { series: 'redis_activity_config_failures_total{job="ill-new",reason="source_mismatch"}', values: "_x25 1x5" }
+      - { series: 'redis_activity_config_failures_total{job="well",reason="not_found"}', values: "0x5 1x25" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisSweepOverdue", job="ill"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisConfigsMissing", job="ill"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisConfigsMissing", job="ill-new"}', value: 1 }

@@ -42,6 +42,7 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 
 	d.add(statusOK, "temporal", "server", "Temporal %s at %s", info.GetServerVersion(), address)
 	checkAttempts(bounded, d, c, info.GetServerVersion())
+	checkListing(bounded, d, c.WorkflowService())
 	checkPollers(d, info.GetServerVersion())
 	if d.queue != "" {
 		if err := checkWorkers(bounded, d, c); err != nil {
