@@ -31,7 +31,7 @@ import (
 func rows() []harness.Row {
 	return slices.Concat(payloadRows(), latencyRows(), activityRows(), crowdRows(), backlogRows(), holdRows(), transportRows(), apiRows(),
 		fleetAccountRows(), tokenRows(), configRows(), cacheRows(), lockRows(), fsyncRows(), waitingRows(), workloadRows(),
-		workflowRows(), fanOutRows(), eventRows(), eventMemoryRows(), migrateRows())
+		workflowRows(), fanOutRows(), eventRows(), eventMemoryRows(), sweepRows(), migrateRows())
 }
 
 func main() {
