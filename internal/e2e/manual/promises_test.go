@@ -16,6 +16,7 @@ type promise struct {
 var promises = []promise{
 	// configs.md
 	{"the JSON value that you saved", "A read by reference returns exactly"},
+	{"open workflow has used", "What an open workflow has used or received does not expire"},
 	{"overwrite a config", "Overwritten content stays readable"},
 	{"in memory", "Workers serve referenced content"},
 
@@ -57,6 +58,7 @@ var promises = []promise{
 
 	// memory.md
 	{"so that activities keep running", "Old events are dropped so that activities keep running"},
+	{"would make Redis evict", "A write that would make Redis evict keys is rejected"},
 	{"Packing", "Packing changes nothing"},
 	{"order shown above", "Events are dropped in order"},
 	{"never deletes", "Only the plugin's own events"},
