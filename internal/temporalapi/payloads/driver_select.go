@@ -37,7 +37,7 @@ func (d *Driver) staysInRequest(call converter.StorageDriverSelectContext, paylo
 	namespace := options.Namespace + namespaceSuffix
 
 	// With encryption keys, keep using Redis even if it is nearly full: the keys would not encrypt a payload in history.
-	savesMemory := d.isNearlyFull(ctx) && options.Keys == nil && !d.storage.isInRedis(ctx, conn, namespace, payload)
+	savesMemory := d.isNearlyFull(ctx) && !hasKey(options) && !d.storage.isInRedis(ctx, conn, namespace, payload)
 	if savesMemory && d.takeForMemory(call.Context, routeOf(call.Context, call.Target), size) {
 		d.warning.Do(func() {
 			d.options.Logger.Warn("Redis uses 80 % of its memory or more, so new large payloads go into history as far as they fit; "+

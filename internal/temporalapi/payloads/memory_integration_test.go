@@ -58,6 +58,14 @@ func keyRing(t *testing.T) *redisstate.KeyRing {
 	return ring
 }
 
+func onlyNone(t *testing.T) *redisstate.KeyRing {
+	ring, err := redisstate.NewKeyRing(redisstate.EncryptionKey{ID: "none"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ring
+}
+
 func TestSelectDriver_with_a_Redis_that_is_nearly_full(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -67,6 +75,7 @@ func TestSelectDriver_with_a_Redis_that_is_nearly_full(t *testing.T) {
 	}{
 		"takes 2 MB of a run into history":  {"noeviction", redisstate.Options{}, 9},
 		"keeps encrypted payloads in Redis": {"noeviction", redisstate.Options{Keys: keyRing(t)}, 0},
+		"takes the entry none for no key":   {"noeviction", redisstate.Options{Keys: onlyNone(t)}, 9},
 		"ignores a full cache":              {"volatile-lru", redisstate.Options{}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -112,12 +121,14 @@ func TestByteCounts_are_bounded_and_keep_the_runs_in_use(t *testing.T) {
 
 func TestStore_compresses_unless_there_is_a_setting_or_a_key(t *testing.T) {
 	t.Parallel()
-	for name, o := range map[string]redisstate.Options{"default": {}, "none": {Compression: "none"}, "keys": {Keys: keyRing(t)}} {
+	for name, o := range map[string]redisstate.Options{
+		"default": {}, "no key": {Keys: onlyNone(t)}, "none": {Compression: "none"}, "keys": {Keys: keyRing(t)},
+	} {
 		server := mini.Start(t)
 		o.URL = "redis://" + server.Addr()
 		claim := storeAndReadBack(t, newDriver(t, o), payloadOf(10_000))
 		stored, err := server.Get("test:payloads:config:" + claim[claimID])
-		if compressed := len(stored) < 10_000; err != nil || compressed != (name == "default") {
+		if compressed := len(stored) < 10_000; err != nil || compressed != (name == "default" || name == "no key") {
 			t.Errorf("%s: got %d bytes, %v", name, len(stored), err)
 		}
 	}

@@ -6,12 +6,14 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	commonpb "go.temporal.io/api/common/v1"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -52,7 +54,7 @@ func (s *storage) storeOf(ctx context.Context, namespace string) (*redisstate.St
 	options.MaxConfigBytes = maxBytes
 	options.Source = nil
 	options.Codec = nil
-	if options.Compression == "" && options.Keys == nil {
+	if options.Compression == "" && !hasKey(options) {
 		// Compress by default only without encryption, because the compressed size of a secret can reveal its content.
 		options.Compression = redisstate.CompressionZstd
 	}
@@ -187,4 +189,9 @@ type binary []byte
 
 func claimOf(namespace string, key redisstate.Key) map[string]string {
 	return map[string]string{claimID: key.ID, claimDigest: string(key.Digest), claimNamespace: namespace}
+}
+
+// hasKey reports whether the options have an encryption key. The entry "none" alone is no key.
+func hasKey(o redisstate.Options) bool {
+	return o.Keys != nil && !slices.Equal(o.Keys.IDs(), []string{envelope.NoKey.ID})
 }
