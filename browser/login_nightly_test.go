@@ -3,6 +3,7 @@
 package browser
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/http"
@@ -83,4 +84,33 @@ func TestPage_and_recipe_recover_from_an_outage_behind_Authorize(t *testing.T) {
 	isDown.Store(false)
 	page.waitUntil(`window.last === 'SUCCESS' && document.querySelector('#banner').innerText === ''`)
 	page.waitForText("#detail", "charge")
+}
+
+// withoutValues hides that a request is from net/http, as the adaptor of Fiber does.
+type withoutValues struct{ context.Context }
+
+func (withoutValues) Value(any) any { return nil }
+
+func TestPage_reconnects_without_a_notice_outside_of_net_http(t *testing.T) {
+	s := newScene(t)
+	s.start("first", "Order", "", 1)
+	s.flush()
+	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
+	must(t, err)
+	live, err := web.NewHandler(hub, web.Options{Authorize: func(*http.Request, string) error { return nil }})
+	must(t, err)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		live.ServeHTTP(w, r.WithContext(withoutValues{r.Context()}))
+	}))
+	t.Cleanup(server.Close)
+	page := openPage(t, server.URL)
+	page.waitForText("#list", "first")
+
+	page.run(`window.notices = ''; new MutationObserver(() => { notices += banner.innerText; }).observe(banner, { childList: true, subtree: true })`)
+	s.start("second", "Order", "", 1)
+	s.flush()
+	page.waitForText("#list", "second")
+	if notices := get[string](page, "notices"); notices != "" {
+		t.Errorf("got the notice %q; want none", notices)
+	}
 }

@@ -10,6 +10,7 @@
 //	temporal-redis locks release NAME [--yes]         take a lock from a holder that is stuck
 //	temporal-redis limits [--json]                    limits: in use, overrides, waiters, tokens
 //	temporal-redis limits set|pause|reset NAME        change a limit on all workers
+//	temporal-redis erase PREFIX [--dry-run]           delete a tenant's data
 //	temporal-redis doctor [--json]                    whether Redis and Temporal are as the workers need them
 //	temporal-redis migrate DIRECTORY                  copy the configs of a Badger store into Redis
 //	temporal-redis version

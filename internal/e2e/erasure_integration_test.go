@@ -35,6 +35,7 @@ type tenantJob struct {
 	Tenant, Text string
 	Generations  int // of unnamed children
 	Waits        bool
+	Attachment   []byte // makes the input a large payload
 }
 
 func useEveryFeature(ctx workflow.Context, job tenantJob) error {
@@ -87,7 +88,7 @@ func TestErasureOnAClusterLeavesNothingOfOneTenantAndAllOfTheOther(t *testing.T)
 	source := func(_ context.Context, key redisstate.Key) (redisstate.Entry, error) {
 		return redisstate.Entry{Value: key.ID}, nil
 	}
-	s := newSetup(t, cluster.URL(), func(o *worker.Options) { o.Redis.Source = redisstate.SourceFunc(source) })
+	s := newSetup(t, cluster.URL(), withExternalPayloads, func(o *worker.Options) { o.Redis.Source = redisstate.SourceFunc(source) })
 	w := s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
 		r.RegisterWorkflow(useEveryFeature)
 		register(r, "act", storeInActivity)
@@ -97,6 +98,7 @@ func TestErasureOnAClusterLeavesNothingOfOneTenantAndAllOfTheOther(t *testing.T)
 	var runs []client.WorkflowRun
 	for _, job := range []tenantJob{leaver, neighbor} {
 		s.storeOutsideOfWorkflows(ctx, t, job)
+		job.Attachment = make([]byte, 20_000)
 		runs = append(runs, s.startWith(ctx, t, client.StartWorkflowOptions{ID: job.Tenant + "/order"}, useEveryFeature, job))
 	}
 	for _, run := range runs {
@@ -120,10 +122,13 @@ func TestErasureOnAClusterLeavesNothingOfOneTenantAndAllOfTheOther(t *testing.T)
 	if len(report.Deleted) != 9 || report.Deleted["sessions"] != 4 {
 		t.Errorf("got %v; want every kind of data, and the sessions of four workflows", report.Deleted)
 	}
+	if expiring := strings.Join(report.Expiring, "; "); !strings.Contains(expiring, "large payloads") {
+		t.Errorf("got %q; want the large payloads among what only expires", expiring)
+	}
 	after := dumpOf(ctx, t, s)
 	for key, value := range after {
-		isReport := strings.Contains(key, ":report:") // a worker's report on its limits expires within a minute
-		if text := key + value; !isReport && (strings.Contains(text, leaver.Text) || strings.Contains(text, tenant+"/") || strings.Contains(text, tenant+"%")) {
+		onlyExpires := strings.Contains(key, ":report:") || strings.Contains(key, ":payloads:") // the report says that these expire
+		if text := key + value; !onlyExpires && (strings.Contains(text, leaver.Text) || strings.Contains(text, tenant+"/") || strings.Contains(text, tenant+"%")) {
 			t.Errorf("%s still has %q", key, value)
 		}
 	}
