@@ -93,8 +93,9 @@ func runCalls(ctx workflow.Context, c calls) error {
 func newPlugin(t *testing.T, env map[string]string, queueLimits map[string]worker.Limit) *worker.Plugin {
 	t.Helper()
 	plugin, err := worker.NewPlugin(worker.Options{
-		Environment: func(name string) (string, bool) { return env[name], env[name] != "" },
-		QueueLimits: queueLimits, Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
+		Environment:       func(name string) (string, bool) { return env[name], env[name] != "" },
+		TemporalNamespace: client.DefaultNamespace,
+		QueueLimits:       queueLimits, Registerer: prometheus.NewRegistry(), Logger: slog.New(slog.DiscardHandler),
 	})
 	must(t, err)
 	t.Cleanup(func() { _ = plugin.Close(context.Background()) })
