@@ -35,6 +35,7 @@ func TestWait_Describe(t *testing.T) {
 func TestEvent_check_covers_wait_and_parent(t *testing.T) {
 	t.Parallel()
 	for field, ev := range map[string]Event{
+		"parent_run_id":    {ParentRunID: "\xff"},
 		"parent_id":        {ParentID: "\xff"},
 		"wait.lock":        {Wait: &Wait{Lock: strings.Repeat("x", 2000)}},
 		"wait.task_id":     {Wait: &Wait{Task: "\xff"}},

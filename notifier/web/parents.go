@@ -32,7 +32,7 @@ func (p *parents) of(id string) (string, error) {
 		p.byID = make(map[string]string)
 		for _, w := range p.listed {
 			if childid.IsGenerated(w.ID) {
-				p.byID[w.ID] = w.ParentID
+				p.byID[w.ID] = childid.Owner(w.ID, w.ParentID, w.ParentRunID)
 			}
 		}
 	}
@@ -84,14 +84,15 @@ func (s *storedParents) of(id string) (string, error) {
 	for _, ev := range states {
 		child.Apply(ev)
 	}
+	parentID := childid.Owner(id, child.ParentID, child.ParentRunID)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byID == nil || len(s.byID) >= maxStoredParents {
 		s.byID = make(map[string]storedParent)
 	}
-	s.byID[strings.Clone(id)] = storedParent{id: child.ParentID, readAt: time.Now()}
-	return child.ParentID, nil
+	s.byID[strings.Clone(id)] = storedParent{id: parentID, readAt: time.Now()}
+	return parentID, nil
 }
 
 // forgetIfUnknown makes the next call of the method of read Redis again, unless the parent is known.

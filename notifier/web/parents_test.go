@@ -16,7 +16,7 @@ import (
 func unnamed(n int) string { return fmt.Sprint("0198c1de-7a3d-7e62-9c48-d2e6f1a7b305_", n) }
 
 func childOf(parent string) notifier.Event {
-	return notifier.Event{Status: notifier.StatusRunning, ParentID: parent}
+	return notifier.Event{Status: notifier.StatusRunning, ParentID: parent, ParentRunID: unnamed(0)[:36]}
 }
 
 var onlyAcme = authorizeIf(func(id string) bool { return id == "" || strings.HasPrefix(id, "acme/") })
@@ -26,19 +26,21 @@ func TestUnnamedChild_belongs_to_its_nearest_named_ancestor(t *testing.T) {
 	f := start(t, Options{Authorize: onlyAcme})
 	f.publish("acme/order", running)
 	children := []struct {
-		id, parent string
-		isAllowed  bool
+		id, parent, parentRun string
+		isAllowed             bool
 	}{
 		{id: unnamed(1), parent: "acme/order", isAllowed: true},
 		{id: unnamed(2), parent: unnamed(1), isAllowed: true},
 		{id: "bolt/delivery", parent: "acme/order"},
 		{id: unnamed(3), parent: "bolt/delivery"},
 		{id: unnamed(4)},
+		{id: unnamed(7), parent: "acme/order", parentRun: unnamed(7)[:36], isAllowed: true},
+		{id: unnamed(8), parent: "acme/order", parentRun: "another"}, // a name that only looks generated
 		{id: unnamed(5), parent: unnamed(404)},
 		{id: unnamed(6), parent: unnamed(6)},
 	}
 	for _, child := range children {
-		f.publish(child.id, childOf(child.parent))
+		f.publish(child.id, notifier.Event{Status: notifier.StatusRunning, ParentID: child.parent, ParentRunID: child.parentRun})
 	}
 
 	var list json.RawMessage
@@ -113,7 +115,7 @@ func TestHandler_names_a_parent_only_to_who_may_read_it(t *testing.T) {
 		}
 		events.Body.Close()
 		for path, text := range responses {
-			if strings.Contains(text, parent) != isNamed {
+			if strings.Contains(text, parent) != isNamed || !isNamed && strings.Contains(text, "parent_run_id") {
 				t.Errorf("%s: got %s; want %s to be named: %t", path, text, parent, isNamed)
 			}
 		}

@@ -128,7 +128,7 @@ func (e *erasure) readEvents(ctx context.Context, w *workflow) error {
 				w.runIDs = append(w.runIDs, ev.RunID)
 			}
 			if ev.ParentID != "" {
-				w.parentID = ev.ParentID
+				w.parentID = childid.Owner(w.id, ev.ParentID, ev.ParentRunID)
 			}
 		}
 		if len(states) > 0 {
