@@ -1,7 +1,9 @@
 package redisstate
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -108,22 +110,37 @@ func (x *workflowIndex) list(ctx context.Context, op operation, workflow string)
 	return listed, nil
 }
 
-// versionsOf returns the listed previous versions of the keys without a digest.
-func (x *workflowIndex) versionsOf(ctx context.Context, keys []Key) (versions []Key, _ error) {
-	ids := slices.DeleteFunc(slices.Clone(keys), func(key Key) bool { return key.Digest != "" })
-	for part := range slices.Chunk(ids, maxBatch) {
-		digests := make([]*redis.StringSliceCmd, len(part))
+// versionsOf returns the listed previous versions of the keys without a digest. Releases up to 1.0 list a version only
+// in the index of its workflow, so it also reads those of the workflows that the found configs name.
+func (x *workflowIndex) versionsOf(ctx context.Context, keys []Key, found []header) (versions []Key, _ error) {
+	ids, indexes := make(map[string]bool), make(map[string]string) // an index of versions has an id; that of a workflow has ""
+	for _, key := range keys {
+		if key.Digest == "" {
+			ids[key.ID], indexes[x.space.ConfigVersions(key.ID)] = true, key.ID
+		}
+	}
+	for _, h := range found {
+		if h.workflow != "" && ids[h.at.ID] {
+			indexes[x.space.WorkflowPreviousIndex(h.workflow)] = ""
+		}
+	}
+
+	for part := range slices.Chunk(slices.Collect(maps.Keys(indexes)), maxBatch) {
+		members := make([]*redis.StringSliceCmd, len(part))
 		err := x.pipeline(ctx, opDelete, func(p redis.Pipeliner) {
-			for i, key := range part {
-				digests[i] = p.ZRangeByScore(ctx, x.space.ConfigVersions(key.ID), &redis.ZRangeBy{Min: "-inf", Max: "+inf"})
+			for i, index := range part {
+				members[i] = p.ZRangeByScore(ctx, index, &redis.ZRangeBy{Min: "-inf", Max: "+inf"})
 			}
 		})
 		if err != nil {
 			return nil, err
 		}
-		for i, key := range part {
-			for _, digest := range digests[i].Val() {
-				versions = append(versions, Key{ID: key.ID, Digest: Digest(digest)})
+		for i, index := range part {
+			for _, member := range members[i].Val() {
+				digest, id, _ := strings.Cut(member, " ")
+				if id = cmp.Or(indexes[index], id); ids[id] {
+					versions = append(versions, Key{ID: id, Digest: Digest(digest)})
+				}
 			}
 		}
 	}

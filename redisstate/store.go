@@ -227,7 +227,7 @@ func (s *Store) Delete(ctx context.Context, keys ...Key) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	versions, err := s.keys.index.versionsOf(ctx, keys)
+	versions, err := s.keys.index.versionsOf(ctx, keys, found)
 	if err != nil {
 		return 0, err
 	}

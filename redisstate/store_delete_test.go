@@ -42,3 +42,22 @@ func TestDelete_by_id_removes_every_version_of_that_id(t *testing.T) {
 		}
 	}
 }
+
+func TestDelete_by_id_finds_a_version_that_only_the_index_of_its_workflow_lists(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	s, err := NewStore(newClient(t, server), quiet())
+	must(t, err)
+	t.Cleanup(func() { _ = s.Close() })
+	var entries []Entry
+	for i, id := range []string{"a", "a", "b", "b"} {
+		entries = append(entries, Entry{ID: id, Workflow: "w", Value: i})
+	}
+	refs, err := s.Set(t.Context(), entries...)
+	must(t, err)
+	server.Del(s.space.ConfigVersions("a")) // release 1.0 does not write it
+
+	wantCount(t, 1)(s.Delete(t.Context(), ID("a")))
+	wantError(t, "the version of a", errorOf(s.TTL(t.Context(), refs[0].Key())), ErrNotFound)
+	must(t, errorOf(s.TTL(t.Context(), refs[2].Key())))
+}
