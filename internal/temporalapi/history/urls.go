@@ -19,18 +19,21 @@ func MaskURLs(text string) string {
 		text = excerpt.Of(text, 2*maxSearched) + excerpt.CutMark
 	}
 	text = login.ReplaceAllString(text, "$1…@")
-	return pathOfURL.ReplaceAllStringFunc(text, func(url string) string {
+	text = pathOfURL.ReplaceAllStringFunc(text, func(url string) string {
 		parts := pathOfURL.FindStringSubmatch(url)
 		return parts[1] + maskPath(parts[2])
 	})
+	return spaceInPath.ReplaceAllString(text, "$1$2")
 }
 
 var (
-	login = regexp.MustCompile(`(:\\?/\\?/)[^\s/"?]*@`)
-	// pathOfURL matches a URL up to its host, and then its path and fragment. The second form of the beginning is how
-	// net/http reports a URL that lacks its scheme.
-	pathOfURL = regexp.MustCompile(`((?i:https?|wss?):\\?/\\?/[^\s/\\"?#]*|` +
-		`\b(?:Get|Head|Post|Put|Patch|Delete|parse) \\*"[\w.-]*(?::\d+|:\\?/\\?/[^\s/\\"?#]*)?)((?:\\?/|#)[^\s"?]*)`)
+	// login matches up to the last "@". After a colon that starts no port, the password may even have a slash.
+	login = regexp.MustCompile(`(:\\?/\\?/)(?:[^\s/"?:[]*:\d*[^\d\s/"@][^\s"]*|[^\s/"?]*)@`)
+	// pathOfURL matches a URL up to its host, and then its path and fragment. A URL without a scheme counts after a method.
+	pathOfURL = regexp.MustCompile(`(\w:\\?/\\?/[^\s/\\"?#]+|` +
+		`\b(?:(?:Get|Head|Post|Put|Patch|Delete|parse) \\*"|(?:GET|HEAD|POST|PUT|PATCH|DELETE) )[\w.-]*(?::\d+)?)((?:\\?/|#)[^\s"?]*)`)
+	// spaceInPath matches a masked path that continues after a space, up to the quote with which Go's errors end a URL.
+	spaceInPath = regexp.MustCompile(`("\w+://[^\s"]*/…) [^"\n]*(": )`)
 	// publicStart matches the segments that the paths of many APIs start with. A list of words cannot let a secret pass,
 	// as a rule about what secrets look like would.
 	publicStart = regexp.MustCompile(`^(?:\\?/(?:v\d{1,2}(?:alpha|beta)?|api|chat|completions|embeddings|messages|models|responses)\b)*`)

@@ -59,7 +59,11 @@ func TestMaskURLs_keeps_only_the_host_and_the_public_start_of_a_path(t *testing.
 		{`tool: "Get \"https://h/S\": EOF"`, `tool: "Get \"https://h/…\": EOF"`},
 		{`{"url":"https:\/\/h\/S\/S","error":"gone"}`, `{"url":"https:\/\/h/…","error":"gone"}`},
 		{`WSS://[::1]:1/S, (https://h#S) and 'https://h/o'S': gone`, `WSS://[::1]:1/…, (https://h/…) and 'https://h/…': gone`},
-		{`postgres://u:S@h/db, s3://bucket/key and /etc/hosts`, `postgres://…@h/db, s3://bucket/key and /etc/hosts`},
+		{`postgres://u:S/S@h and slack://hook/S`, `postgres://…@h and slack://hook/…`},
+		{`https://h:8443/S@S/S`, `https://h:8443/…`},
+		{`POST hooks.test/S: 404`, `POST hooks.test/…: 404`},
+		{`parse "https://h/a S/S": invalid`, `parse "https://h/…": invalid`},
+		{`open /etc/hosts, file:///etc/hosts, github.com/a/b.F`, `open /etc/hosts, file:///etc/hosts, github.com/a/b.F`},
 	} {
 		if got := MaskURLs(test.text); got != test.want || MaskURLs(got) != got {
 			t.Errorf("%s: got %s, and then %s; want %s", test.text, got, MaskURLs(got), test.want)
