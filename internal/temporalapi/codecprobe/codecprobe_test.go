@@ -34,6 +34,20 @@ func (c codec) Encode(in []*commonpb.Payload) (out []*commonpb.Payload, _ error)
 
 func (codec) Decode(in []*commonpb.Payload) ([]*commonpb.Payload, error) { return in, nil }
 
+// renamed is a codec with another name of its encoding.
+type renamed struct {
+	codec
+	encoding string
+}
+
+func (r renamed) Encode(in []*commonpb.Payload) ([]*commonpb.Payload, error) {
+	out, err := r.codec.Encode(in)
+	for _, p := range out {
+		p.Metadata["encoding"] = []byte(r.encoding)
+	}
+	return out, err
+}
+
 type failing struct{ codec }
 
 func (failing) Encode([]*commonpb.Payload) ([]*commonpb.Payload, error) {
@@ -84,6 +98,8 @@ func TestEncrypts_tells_encryption_from_compression_and_encoding(t *testing.T) {
 		"hex":                 {codecs: []converter.PayloadCodec{codec(func(data []byte) []byte { return hex.AppendEncode(nil, data) })}},
 		"base64":              {codecs: []converter.PayloadCodec{toBase64}},
 		"zlib, then base64":   {codecs: []converter.PayloadCodec{toBase64, zlib}},
+		"Brotli, by its name": {codecs: []converter.PayloadCodec{renamed{cipher, "binary/brotli"}}},
+		"Brotli and a cipher": {codecs: []converter.PayloadCodec{renamed{cipher, "binary/brotli+aes"}}, encrypts: true},
 		"a cipher":            {codecs: []converter.PayloadCodec{cipher}, encrypts: true},
 		"zlib, then a cipher": {codecs: []converter.PayloadCodec{cipher, zlib}, encrypts: true},
 		"a cipher as base64":  {codecs: []converter.PayloadCodec{toBase64, cipher}, encrypts: true},

@@ -106,7 +106,9 @@ func chainEncrypts(ctx context.Context, chain Chain) (encrypts bool, _ error) {
 }
 
 func hasSample(payloads *commonpb.Payloads) bool {
-	return slices.ContainsFunc(payloads.GetPayloads(), func(p *commonpb.Payload) bool { return isReadable(p.GetData()) })
+	return slices.ContainsFunc(payloads.GetPayloads(), func(p *commonpb.Payload) bool {
+		return isReadable(p.GetData()) || otherCompression.Match(p.GetMetadata()[converter.MetadataEncoding])
+	})
 }
 
 // guarded runs a probe, whose calls of the program's code may hang or panic.

@@ -28,6 +28,9 @@ func sample() string {
 	return string(text)
 }
 
+// otherCompression matches the encoding of a payload in a format that this package cannot decompress.
+var otherCompression = regexp.MustCompile(`(?i)^(?:\w+/)?(?:x-)?(?:br|brotli|bzip2|bz2|xz|lzma|lzw|lzo)$`)
+
 // maxLayers is enough for three codecs in a row, each of which adds an encoding and a protobuf.
 const maxLayers = 6
 
