@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/converter"
 	"google.golang.org/grpc"
@@ -21,7 +20,7 @@ import (
 // inspectOptions inspects a client that is about to connect, and adds a gRPC interceptor after all others.
 func (p *Plugin) inspectOptions(ctx context.Context, o *client.Options) error {
 	dialing := o.ConnectionOptions.DialOptions
-	o.ConnectionOptions.DialOptions = append(slices.Clip(dialing), grpc.WithChainUnaryInterceptor(p.noteFailureInterceptor))
+	o.ConnectionOptions.DialOptions = append(slices.Clip(dialing), grpc.WithChainUnaryInterceptor(p.grpcFailures.Intercept))
 	ofProgram := slices.DeleteFunc(slices.Clone(dialing), func(option grpc.DialOption) bool {
 		_, isOwn := option.(ownDialOption)
 		return isOwn
@@ -35,20 +34,18 @@ type ownDialOption struct{ grpc.DialOption }
 // inspectConnected inspects a data converter, and the connection of a client that the plugin may not have configured.
 func (p *Plugin) inspectConnected(ctx context.Context, data converter.DataConverter, c client.Client) error {
 	chain := codecprobe.ChainOf(sdkside.InterceptorsOf(c))
-	if changes, err := codecprobe.ChangesFailures(ctx, chain); changes || err != nil {
-		p.hidesErrors.Store(true)
-	}
+	p.grpcFailures.Add(chain)
 	return p.refusePlaintext(ctx, data, chain)
 }
 
-// noteFailureInterceptor is a gRPC interceptor. It looks at the request that the SDK sends before a worker polls.
-func (p *Plugin) noteFailureInterceptor(
-	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
-) error {
-	if _, isFirst := request.(*workflowservice.GetSystemInfoRequest); isFirst && codecprobe.FollowsFailureInterceptor() {
-		p.hidesErrors.Store(true)
+// inspectWorker inspects the client of a worker that starts, unless that client has the plugin.
+func (p *Plugin) inspectWorker(ctx context.Context, registry any) error {
+	c := sdkside.ClientOfWorker(registry)
+	if c == nil || sdkside.HasPlugin(c, Name) {
+		return nil
 	}
-	return invoke(ctx, method, request, reply, conn, options...)
+	sdkside.PrecedeActivityInterceptors(registry)
+	return p.inspectConnected(ctx, sdkside.DataConverterOf(c), c)
 }
 
 // refusePlaintext returns an error if the program encrypts its payloads, and has given the plugin no keys. With keys it

@@ -125,19 +125,25 @@ func TestEventsHaveTheErrorThatAnActivityInterceptorReturns(t *testing.T) {
 	t.Parallel()
 	redact := func(next func() error) error { return errors.New(strings.ReplaceAll(next().Error(), "4111", "X")) }
 	for name, test := range map[string]struct {
-		call func(next func() error) error
-		want string // in an event of the first attempt
+		call     func(next func() error) error
+		want     string // in an event of the first attempt
+		onClient bool   // the client has the interceptor, and only the worker has the plugin
 	}{
-		"redacts":  {call: redact, want: "FAILED card X is declined"},
-		"swallows": {call: func(next func() error) error { _ = next(); return nil }, want: "SUCCESS"},
-		"repeats":  {call: func(next func() error) error { _ = next(); return redact(next) }, want: "FAILED an interceptor has run the activity again"},
-		"panics":   {call: func(next func() error) error { _ = next(); panic("no") }, want: "FAILED an interceptor has panicked"},
+		"redacts":               {call: redact, want: "FAILED card X is declined"},
+		"redacts on the client": {call: redact, want: "FAILED card X is declined", onClient: true},
+		"swallows":              {call: func(next func() error) error { _ = next(); return nil }, want: "SUCCESS"},
+		"repeats":               {call: func(next func() error) error { _ = next(); return redact(next) }, want: "FAILED an interceptor has run the activity again"},
+		"panics":                {call: func(next func() error) error { _ = next(); panic("no") }, want: "FAILED an interceptor has panicked"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := testContext(t)
 			o := sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{&aroundActivities{call: test.call}}}
-			s := newSetupOn(t, true, client.Options{}, &o)
+			var c client.Options
+			if test.onClient {
+				o.Interceptors, c.Interceptors = nil, []interceptor.ClientInterceptor{&aroundActivities{call: test.call}}
+			}
+			s := newSetupOn(t, !test.onClient, c, &o)
 			s.serveHolds(t, o, decline, retryOnce)
 			var ofFirst []string
 			for _, ev := range s.events(ctx, t, s.start(ctx, t, retryOnce).GetID()) {

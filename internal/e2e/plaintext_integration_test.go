@@ -110,6 +110,7 @@ var waysToStart = map[string]func(*testing.T, *worker.Plugin, client.Options, fu
 	},
 	"only on the worker": func(t *testing.T, plugin *worker.Plugin, o client.Options, addCodec func(*client.Options)) error {
 		t.Helper()
+		dialSetup(t, client.Options{Plugins: []client.Plugin{plugin}}) // another client has the plugin
 		addCodec(&o)
 		s := dialSetup(t, o)
 		w := sdkworker.New(s.client, s.queue, sdkworker.Options{Plugins: []sdkworker.Plugin{plugin}})

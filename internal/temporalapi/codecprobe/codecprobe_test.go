@@ -157,7 +157,7 @@ func TestEncrypts_reports_a_codec_that_fails_panics_or_hangs(t *testing.T) {
 }
 
 // This test fails if a new SDK creates its interceptor for failures under another name.
-func TestChangesFailures_recognizes_the_interceptor_of_the_SDK(t *testing.T) {
+func TestFailures_recognizes_the_interceptor_of_the_SDK(t *testing.T) {
 	t.Parallel()
 	hiding, err := converter.NewFailureGRPCClientInterceptor(converter.NewFailureGRPCClientInterceptorOptions{EncodeCommonAttributes: true})
 	if err != nil {
@@ -167,8 +167,25 @@ func TestChangesFailures_recognizes_the_interceptor_of_the_SDK(t *testing.T) {
 	for want, option := range map[bool]grpc.DialOption{
 		true: grpc.WithChainUnaryInterceptor(hiding, brokenCodec), false: grpc.WithChainUnaryInterceptor(brokenCodec),
 	} {
-		if got, err := ChangesFailures(t.Context(), chainOf(option)); got != want || err != nil {
-			t.Errorf("got %t, %v; want %t", got, err, want)
+		var failures Failures
+		failures.probe(new(chainOf(option)))
+		if got := failures.MayBeChanged(); got != want {
+			t.Errorf("got %t; want %t", got, want)
 		}
 	}
+}
+
+func TestFailures_may_be_changed_only_until_a_probe_succeeds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		failure := errors.New("no token yet")
+		var failures Failures
+		failures.Add(func(context.Context, string, any, any, func(any)) error { return failure })
+		failure = nil
+		before := failures.MayBeChanged()
+		synctest.Wait()
+		if after := failures.MayBeChanged(); !before || after {
+			t.Errorf("got %t after a failed probe, and %t after the next; want true and false", before, after)
+		}
+	})
 }

@@ -4,27 +4,89 @@ import (
 	"context"
 	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc"
 )
 
-// ChangesFailures reports whether a chain has an interceptor for failures. The chain may be nil. The probe has no payload,
-// so it calls no codec.
-func ChangesFailures(ctx context.Context, chain Chain) (bool, error) {
-	if chain == nil {
-		return false, nil
-	}
-	return guarded(ctx, func(ctx context.Context) (changes bool, err error) {
-		err = chain(ctx, workflowservice.WorkflowService_GetSystemInfo_FullMethodName,
-			new(workflowservice.GetSystemInfoRequest), new(workflowservice.GetSystemInfoResponse),
-			func(any) { changes = FollowsFailureInterceptor() })
-		return changes, err
-	})
+// Failures knows whether the gRPC interceptors of some clients change failures. The zero value is ready for use, and safe
+// for concurrent use.
+type Failures struct {
+	areChanged atomic.Bool
+	isProbing  atomic.Bool
+	unknown    sync.Map // the chains whose probe has not succeeded yet, as *Chain
 }
 
-// FollowsFailureInterceptor reports whether the caller is a gRPC interceptor that comes after one of
+// maxAddWait is how long Add waits for its probe, which a slow interceptor can delay.
+const maxAddWait = 2 * time.Second
+
+// Add probes a chain, which may be nil. The probe has no payload, so it calls no codec.
+func (f *Failures) Add(chain Chain) {
+	if chain == nil {
+		return
+	}
+	f.unknown.Store(&chain, true)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		f.probe(&chain)
+	}()
+	select {
+	case <-done:
+	case <-time.After(maxAddWait):
+	}
+}
+
+// Intercept is a gRPC interceptor for the end of a chain, which then needs no probe. It looks at the request that the SDK
+// sends before a worker polls.
+func (f *Failures) Intercept(
+	ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	if _, isFirst := request.(*workflowservice.GetSystemInfoRequest); isFirst && followsFailureInterceptor() {
+		f.areChanged.Store(true)
+	}
+	return invoke(ctx, method, request, reply, conn, options...)
+}
+
+// MayBeChanged reports whether an interceptor changes failures, or a probe has failed. In that case it repeats the probe in
+// the background. It does not block.
+func (f *Failures) MayBeChanged() bool {
+	if f.areChanged.Load() {
+		return true
+	}
+	for chain := range f.unknown.Range {
+		if !f.isProbing.Swap(true) {
+			go func() {
+				defer f.isProbing.Store(false)
+				f.probe(chain.(*Chain))
+			}()
+		}
+		return true
+	}
+	return f.areChanged.Load() // a probe may have ended meanwhile
+}
+
+func (f *Failures) probe(chain *Chain) {
+	changes, err := guarded(context.Background(), func(ctx context.Context) (changes bool, err error) {
+		err = (*chain)(ctx, workflowservice.WorkflowService_GetSystemInfo_FullMethodName,
+			new(workflowservice.GetSystemInfoRequest), new(workflowservice.GetSystemInfoResponse),
+			func(any) { changes = followsFailureInterceptor() })
+		return changes, err
+	})
+	if changes {
+		f.areChanged.Store(true)
+	}
+	if err == nil {
+		f.unknown.Delete(chain)
+	}
+}
+
+// followsFailureInterceptor reports whether the caller is a gRPC interceptor that comes after one of
 // proxy.NewFailureVisitorInterceptor. The SDK's converter.NewFailureGRPCClientInterceptor is such an interceptor.
-func FollowsFailureInterceptor() bool {
+func followsFailureInterceptor() bool {
 	var callers [256]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
 	for {

@@ -1,20 +1,45 @@
 package sdkside
 
 import (
+	"context"
 	"reflect"
+	"slices"
 
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/converter"
+	"go.temporal.io/sdk/interceptor"
 	"google.golang.org/grpc"
 )
 
 // The SDK does not show a plugin the options of a client that lacks the plugin. These functions read its fields, and
-// return nil for what they do not recognize, such as a test environment or a mock. TestProgramThatEncrypts* in internal/e2e
-// covers them.
+// return nil for what they do not recognize, such as a test environment or a mock. TestProgramThatEncrypts* and
+// TestEventsHaveTheError* in internal/e2e cover them.
 
 // ClientOfWorker returns the client of a worker.
 func ClientOfWorker(worker any) client.Client {
 	return unexported[client.Client](field(reflect.ValueOf(worker), "client"))
+}
+
+// HasPlugin reports whether a client has a plugin with this name.
+func HasPlugin(c client.Client, name string) bool {
+	return slices.Contains(unexported[[]string](field(reflect.ValueOf(c), "clientPluginNames")), name)
+}
+
+// PrecedeActivityInterceptors gives AfterInterceptors a position before the interceptors of a worker's client, for a
+// worker that has not started. It changes nothing for workflows.
+func PrecedeActivityInterceptors(worker any) {
+	list := field(field(reflect.ValueOf(worker), "registry"), "interceptors")
+	if all := unexported[[]interceptor.WorkerInterceptor](list); len(all) > 0 && all[0] != First {
+		*(*[]interceptor.WorkerInterceptor)(list.Addr().UnsafePointer()) = slices.Insert(all, 0, interceptor.WorkerInterceptor(new(firstOfActivities)))
+	}
+}
+
+type firstOfActivities struct {
+	interceptor.WorkerInterceptorBase
+}
+
+func (*firstOfActivities) InterceptActivity(ctx context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
+	return First.InterceptActivity(ctx, next)
 }
 
 // DataConverterOf returns the data converter of a client.
