@@ -2,7 +2,7 @@
 # newer (older ones refuse the "content" of configs):
 #
 #   export REDIS_PASSWORD=$(openssl rand -hex 24)
-#   docker compose -f deploy/compose.yaml up --detach
+#   docker compose -f deploy/compose.yaml up --wait
 #   REDIS_URL=redis://worker@localhost:6379 go run .
 #
 # Prometheus scrapes plugin.Handler() on port 9090 of this machine. On Linux let it listen on
@@ -12,12 +12,13 @@ services:
   redis:
     image: redis:8
     environment:
-      REDISCLI_AUTH: "${REDIS_PASSWORD:?choose a password for the Redis user worker, as the top of deploy/compose.yaml shows}"
+      REDISCLI_AUTH: "${REDIS_PASSWORD:-}"
     # Enables the user worker with that password.
     entrypoint:
       - sh
       - -ec
       - |
+        : "$${REDISCLI_AUTH:?set REDIS_PASSWORD, as the top of deploy/compose.yaml shows}"
         hash=$$(printf %s "$$REDISCLI_AUTH" | sha256sum | cut -d ' ' -f 1)
         sed "s/^user worker off /user worker on #$$hash /" /etc/users.acl > /tmp/users.acl
         exec docker-entrypoint.sh redis-server /etc/redis.conf --aclfile /tmp/users.acl
