@@ -25,10 +25,10 @@ type EraseOptions struct {
 	// Force erases without a check for open workflows. Those may fail, and write data again. Defaults to false.
 	Force bool
 	// Temporal is asked which of the tenant's workflows are open. Defaults to the connection of a client that has the
-	// plugin. Without either, a workflow counts as open if it has events and no final one, as after a termination that
-	// the plugin has not seen.
+	// plugin. Without either, a workflow counts as open if Redis has its events or its record, and no final event. That
+	// includes a termination that the plugin has not seen.
 	Temporal client.Client
-	// OnProgress is called after each round trip that scans or deletes, with the totals so far. Its calls do not overlap,
+	// OnProgress is called after each round trip, with how many keys were read and deleted so far. Its calls do not overlap,
 	// and Erase waits for them. Defaults to none.
 	OnProgress func(scanned, deleted int)
 }
@@ -37,6 +37,8 @@ type EraseOptions struct {
 type EraseReport struct {
 	// Deleted counts what was deleted by its kind, such as "configs". It is empty if nothing was found.
 	Deleted map[string]int
+	// OtherConfigs has the ids of the deleted configs that the tenant's workflows have saved under other names.
+	OtherConfigs []string
 	// Open has the ids of the tenant's open workflows.
 	Open []string
 	// Expiring describes what Erase cannot delete, and when that expires.
@@ -48,9 +50,10 @@ type EraseReport struct {
 //
 //   - the configs with all their versions, metadata, cached states, locks and limits whose names have the prefix;
 //   - the events, sessions and records of the workflows whose ids have the prefix, and of their unnamed descendants;
-//   - the configs that those workflows have saved under other names, unless other workflows have saved or use them too.
+//   - the configs that those workflows have saved under other names, unless other workflows have saved or use them too,
+//     or the name has the prefix of another tenant's workflows.
 //
-// It scans all keys, which takes seconds for each million. Each round trip has a timeout, and only ctx bounds the whole
+// It scans all keys, and reads the events of all unnamed children in the namespace. Each round trip has a timeout, and only ctx bounds the whole
 // call. After an error the report has what was deleted so far, and a second call finds the rest. Other processes may
 // still have the tenant's configs and events in memory.
 //

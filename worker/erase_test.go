@@ -91,6 +91,8 @@ func (f *tenants) addFamily(tenant string, run int) {
 	f.save(childID(run+3)+"/letter", "", 1) // has only a config
 	f.save("letter-of-"+tenant, childID(run+50), 1)
 	f.save("letter-of-"+tenant, childID(run+50), 2)
+	f.publish(childID(run)+"-named-after-its-parent", run+6, childID(run), true)
+	f.publish(childID(run+6), run+7, childID(run)+"-named-after-its-parent", true)
 	long := tenant + "/" + strings.Repeat("ü", 400) // the name of its session is a hash
 	f.publish(long, run+5, "", true)
 	f.setSession(long, run+5)
@@ -103,6 +105,8 @@ func TestErase_finds_the_rest_wherever_it_was_interrupted(t *testing.T) {
 		f.addFamily("acme-2", 100)
 		f.publish("acme-2/named-child", 200, "acme/parent", true)
 		f.publish(childID(200), 201, "acme-2/named-child", true)
+		f.publish("acme", 202, "", false) // its id lacks the slash, but the name of its session has one
+		f.setSession("acme", 202)
 		want := f.keysOfUsers()
 		f.addFamily("acme", 300)
 
@@ -147,6 +151,7 @@ func TestErase_keeps_the_configs_that_others_have_saved_too(t *testing.T) {
 	isKept := map[redisstate.Key]bool{
 		f.save("prompt", "acme/1", "shared"):          true,
 		f.save("default", "", "later by the service"): true,
+		f.save("bolt/letter", "acme/1", "for bolt"):   true,
 		f.save("letter", "acme/1", "private"):         false,
 		f.save("acme/settings", "bolt/1", "private"):  false,
 	}
@@ -159,8 +164,8 @@ func TestErase_keeps_the_configs_that_others_have_saved_too(t *testing.T) {
 			t.Errorf("%s: got %v, and in Redis %v; want it to be kept: %t", key.ID, err, errInRedis, want)
 		}
 	}
-	if got := strings.Join(report.Expiring, "; "); !strings.Contains(got, "use too (1)") {
-		t.Errorf("got %q; want the shared config to be reported", got)
+	if got := strings.Join(report.Expiring, "; "); !strings.Contains(got, "use too (2)") || !slices.Equal(report.OtherConfigs, []string{"default", "letter"}) {
+		t.Errorf("got %+v; want the shared configs to be counted, and the deleted ones to be named", report)
 	}
 }
 
@@ -181,6 +186,21 @@ func TestErase_finds_events_under_other_ids_and_channel_prefixes(t *testing.T) {
 	_, err = newPlugin(t, optionsFor(f.redis.Addr())).Erase(t.Context(), "acme/", worker.EraseOptions{})
 	if left := f.keysOfUsers(); err != nil || len(left) > 0 {
 		t.Errorf("without the channel prefix, got %v and the keys %q; want none", err, left)
+	}
+}
+
+func TestErase_takes_a_workflow_without_events_for_open_if_a_run_has_a_record(t *testing.T) {
+	t.Parallel()
+	f := newTenants(t, unchanged)
+	f.save("acme/config", "acme/never-started", 1)
+	_, err := f.redis.ZAdd("temporal-redis:default:uses:acme%2Fwaiting", 1, "run "+runID(1))
+	testinfra.Must(t, err)
+	if report, _ := f.plugin.Erase(t.Context(), "acme/", worker.EraseOptions{}); !slices.Equal(report.Open, []string{"acme/waiting"}) {
+		t.Errorf("got %+v; want a refusal because of acme/waiting", report)
+	}
+	_, err = f.plugin.Erase(t.Context(), "acme/", worker.EraseOptions{Force: true})
+	if left := f.keysOfUsers(); err != nil || len(left) > 0 {
+		t.Errorf("got %v and the keys %q; want none", err, left)
 	}
 }
 

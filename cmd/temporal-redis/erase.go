@@ -39,7 +39,7 @@ func erase(s cli.Streams, env cli.Lookup) *cobra.Command {
 	f := cmd.Flags()
 	c.AddFlags(f)
 	f.StringVar(&c.TemporalAddress, "temporal", "",
-		"host:port of Temporal, to ask it which workflows are open; or env, to connect as the temporal CLI does (default: only events tell)")
+		"host:port of Temporal, to ask it which workflows are open; or env, to connect as the temporal CLI does (default: only Redis is checked)")
 	f.StringVar(&c.TemporalProfile, "temporal-profile", "", "connect to Temporal with this profile of the temporal CLI")
 	f.BoolVar(&c.options.DryRun, "dry-run", false, "delete nothing, and print what would be deleted")
 	f.BoolVar(&c.options.Force, "force", false, "erase even if the tenant has open workflows")
@@ -81,10 +81,13 @@ func (c *eraseCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup, p
 			return fmt.Errorf("%w; the erasure is incomplete, so run it again", err)
 		case len(report.Deleted) == 0:
 			cli.WarnOfWrongPrefix(ctx, s, env, &c.Connection)
-			_, _ = fmt.Fprintf(s.Out, "Found nothing of %s among the %d keys of %s; --temporal-namespace chooses another namespace.\n",
-				cli.Quoted(prefix), scanned, c.KeyNamespace(env))
+			_, _ = fmt.Fprintf(s.Out, "Found nothing of %s in %s (scanned %d keys); --temporal-namespace chooses another namespace.\n",
+				cli.Quoted(prefix), c.KeyNamespace(env), scanned)
 		}
 		c.printDeleted(s, report)
+		if c.options.Temporal == nil && !c.options.Force {
+			_, _ = fmt.Fprintln(s.Out, "Only Redis was checked for open workflows; --temporal also asks Temporal.")
+		}
 		if len(report.Open) > 0 {
 			_, _ = fmt.Fprintf(s.Out, "Without --force, open workflows prevent the erasure, such as %s (%d in all).\n", cli.Quoted(report.Open[0]), len(report.Open))
 		}
@@ -107,5 +110,11 @@ func (c *eraseCommand) printDeleted(s cli.Streams, report worker.EraseReport) {
 	_, _ = fmt.Fprintln(s.Out, heading)
 	for _, kind := range slices.Sorted(maps.Keys(report.Deleted)) {
 		_, _ = fmt.Fprintf(s.Out, "%8d %s\n", report.Deleted[kind], kind)
+	}
+	if len(report.OtherConfigs) > 0 {
+		_, _ = fmt.Fprintln(s.Out, "The configs include these, which the tenant's workflows have saved under other names:")
+	}
+	for _, id := range report.OtherConfigs {
+		_, _ = fmt.Fprintln(s.Out, " ", cli.Quoted(id))
 	}
 }

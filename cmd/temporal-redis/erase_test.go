@@ -22,7 +22,7 @@ func TestErase_deletes_only_with_a_slash_and_without_open_workflows(t *testing.T
 		{args: "acme/", code: exitFailed, text: `"acme/open" (1 in all)`},
 		{args: "acme/ --dry-run", text: "prevent the erasure, such as acme/open"},
 		{args: "acme/ --dry-run --force", text: "Would delete:"},
-		{args: "acme/ --force --temporal-namespace typo", text: "Found nothing of acme/ among the 0 keys of temporal-redis:typo"},
+		{args: "acme/ --force --temporal-namespace typo", text: "Found nothing of acme/ in temporal-redis:typo (scanned 0 keys)"},
 		{args: "acme/ --force", text: "2 event logs\nNot deleted, but expires:", isErased: true},
 		{args: "acme/", text: "scanned ", isErased: true},
 	} {

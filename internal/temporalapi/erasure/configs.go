@@ -16,7 +16,7 @@ import (
 )
 
 // findSavedConfigs returns the configs that the tenant's workflows have saved under other names than the tenant's. It
-// leaves out an id that another workflow has also saved, or that an open one uses.
+// leaves out an id that has another tenant's prefix, that another workflow has also saved, or that an open one uses.
 func (e *erasure) findSavedConfigs(ctx context.Context, found *inventory, t *tenant) ([]redisstate.Key, error) {
 	indexes := make(map[string]keys.Named)
 	for key, k := range found.keys {
@@ -39,22 +39,17 @@ func (e *erasure) findSavedConfigs(ctx context.Context, found *inventory, t *ten
 	}
 
 	ofOthers := make(map[string]keys.Named)
-	err = e.scan(ctx, e.Redis, "[iu][ns][de][es]*", func(key string) { // matches "index" and "uses"
-		named, ok := e.Space.Parse(key)
-		if ok && (named.Family == "uses" || namedKey{Named: named}.isWorkflowIndex()) && !t.owns(named.Name) {
-			ofOthers[key] = named
+	for key := range found.lists {
+		if k, _ := e.parse(key); !t.owns(k.Name) {
+			ofOthers[key] = k.Named
 		}
-	})
-	if err != nil {
-		return nil, err
 	}
-	shared := 0
-	err = e.readLists(ctx, ofOthers, func(config redisstate.Key) {
-		shared += len(saved[config.ID])
-		delete(saved, config.ID)
-	})
-	if shared > 0 {
-		e.expires(fmt.Sprintf("configs that the tenant's workflows have saved, and that other workflows use too (%d): after their TTL", shared))
+	before := len(saved)
+	maps.DeleteFunc(saved, func(id string, _ []redisstate.Key) bool { return e.prefixOf(id) != "" && found.tenants[e.prefixOf(id)] })
+	err = e.readLists(ctx, ofOthers, func(config redisstate.Key) { delete(saved, config.ID) })
+	e.report.OtherConfigs = slices.Sorted(maps.Keys(saved))
+	if shared := before - len(saved); shared > 0 {
+		e.expires(fmt.Sprintf("configs that the tenant's workflows have saved, and that others name or use too (%d): after their TTL", shared))
 	}
 	return slices.Concat(slices.Collect(maps.Values(saved))...), err
 }
@@ -71,6 +66,7 @@ func (e *erasure) readLists(ctx context.Context, lists map[string]keys.Named, vi
 		if err != nil {
 			return wrap(ctx, "read indexes", err)
 		}
+		e.advance(len(part), 0)
 		for i, key := range part {
 			for _, member := range members[i].Val() {
 				if list := lists[key]; list.Family == "index" && list.Part == "" {

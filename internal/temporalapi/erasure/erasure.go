@@ -40,9 +40,10 @@ type Options struct {
 
 // Report is the result of an erasure; see worker.EraseReport.
 type Report struct {
-	Deleted  map[string]int
-	Open     []string
-	Expiring []string
+	Deleted      map[string]int
+	OtherConfigs []string
+	Open         []string
+	Expiring     []string
 }
 
 // erasure is one call of Run.

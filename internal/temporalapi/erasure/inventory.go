@@ -3,9 +3,11 @@ package erasure
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/url"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/childid"
@@ -19,6 +21,9 @@ type inventory struct {
 	locks       []map[string]namedKey // in each of Options.LockMasters
 	hashed      map[string]bool       // the keys of sessions whose ids were too long; see redisstate.ExecutionID
 	hasPayloads bool
+
+	lists   map[string]bool // the indexes and records of all workflows without the prefix
+	tenants map[string]bool // the prefixes of other workflows, with as many slashes as the tenant's
 }
 
 // namedKey is a parsed key. For the session of a run, Name is the workflow id.
@@ -35,23 +40,43 @@ func (k namedKey) isOfWorkflow() bool {
 func (k namedKey) isWorkflowIndex() bool { return k.Family == "index" && k.Part != "versions" }
 
 func (e *erasure) takeInventory(ctx context.Context) (*inventory, error) {
-	found := &inventory{keys: make(map[string]namedKey), hashed: make(map[string]bool)}
+	found := &inventory{keys: make(map[string]namedKey), hashed: make(map[string]bool), lists: make(map[string]bool), tenants: make(map[string]bool)}
 	payloads, hashed := e.Space.Namespace()+":payloads:", e.Space.Session("sha256/")
+	namesake, hasNamesake := strings.TrimSuffix(e.Prefix, "/"), false
 	err := e.scan(ctx, e.Redis, "*", func(key string) {
 		found.hasPayloads = found.hasPayloads || strings.HasPrefix(key, payloads)
 		if strings.HasPrefix(key, hashed) {
 			found.hashed[key] = true
 		}
-		e.keepCandidate(found.keys, key)
+		k, ok := e.parse(key)
+		if e.isCandidate(k) {
+			found.keys[key] = k
+		}
+		if ok && k.isOfWorkflow() && !e.hasPrefix(k.Name) {
+			hasNamesake = hasNamesake || k.Name == namesake
+			found.tenants[e.prefixOf(k.Name)] = true
+			if k.Family == "uses" || k.isWorkflowIndex() {
+				found.lists[key] = true
+			}
+		}
 	})
 	if err != nil {
 		return nil, err
+	}
+	if hasNamesake { // the sessions of a workflow "acme" are named "acme/<run id>", but its id lacks the prefix "acme/"
+		maps.DeleteFunc(found.keys, func(_ string, k namedKey) bool {
+			return k.Family == "session" && e.hasPrefix(k.Name) && uuid.Validate(k.Name[len(e.Prefix):]) == nil
+		})
 	}
 
 	for i, master := range e.LockMasters {
 		locks := make(map[string]namedKey)
 		found.locks = append(found.locks, locks)
-		err := e.scan(ctx, master, "*:{*", func(key string) { e.keepCandidate(locks, key) })
+		err := e.scan(ctx, master, "*:{*", func(key string) {
+			if k, _ := e.parse(key); e.isCandidate(k) {
+				locks[key] = k
+			}
+		})
 		if rediserr.ReasonOf(err) == rediserr.ReasonDenied && !rediserr.IsShutOut(err) { // as for the manual's user "locks"
 			e.expires(fmt.Sprintf("the tenant's locks and limits on lock master %d, whose user may not call SCAN: within a day of their release", i+1))
 		} else if err != nil {
@@ -61,20 +86,31 @@ func (e *erasure) takeInventory(ctx context.Context) (*inventory, error) {
 	return found, nil
 }
 
-// keepCandidate adds a key if its name has the prefix, or starts with the id of an unnamed child of any tenant.
-func (e *erasure) keepCandidate(to map[string]namedKey, key string) {
-	named, ok := e.Space.Parse(key)
-	if !ok {
-		return
+// parse returns the zero value for a key without a name.
+func (e *erasure) parse(key string) (k namedKey, ok bool) {
+	if k.Named, ok = e.Space.Parse(key); !ok {
+		return namedKey{}, false
 	}
-	k := namedKey{Named: named}
 	if workflow, run, _ := strings.Cut(k.Name, "/"); k.Family == "session" && !e.hasPrefix(k.Name) {
 		k.Name, _ = url.PathUnescape(workflow) // reverses redisstate.ExecutionID
 		k.runID = run
 	}
-	if e.hasPrefix(k.Name) || childid.Leading(k.Name) != "" {
-		to[key] = k
+	return k, true
+}
+
+// isCandidate reports whether a key's name has the prefix, or starts with the id of an unnamed child of any tenant.
+func (e *erasure) isCandidate(k namedKey) bool {
+	return e.hasPrefix(k.Name) || childid.Leading(k.Name) != ""
+}
+
+// prefixOf returns the start of a name with as many slashes as the tenant's prefix has, or "".
+func (e *erasure) prefixOf(name string) string {
+	slashes := strings.Count(e.Prefix, "/")
+	parts := strings.SplitAfterN(name, "/", slashes+1)
+	if len(parts) <= slashes {
+		return ""
 	}
+	return strings.Join(parts[:slashes], "")
 }
 
 // scan visits the keys of the namespace that match a pattern, on all masters. Calls of visit do not overlap, and may repeat

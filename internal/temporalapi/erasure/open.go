@@ -69,6 +69,7 @@ func (e *erasure) findOpen(ctx context.Context, t *tenant) (open []string, _ err
 	for id, byEvents := range suspects {
 		lookups.Go(func() error {
 			isOpen, err := e.isOpen(ctx, id, byEvents)
+			e.advance(0, 0)
 			e.mu.Lock()
 			defer e.mu.Unlock()
 			if isOpen {

@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -146,7 +147,7 @@ func (e *erasure) removeWorkflows(ctx context.Context, found *inventory, t *tena
 	}
 	for key, k := range found.keys {
 		depth := 0
-		if w := t.workflows[childid.Leading(k.Name)]; w != nil {
+		if w := cmp.Or(t.workflows[k.Name], t.workflows[childid.Leading(k.Name)]); w != nil {
 			depth = w.depth
 		}
 		if k.Family == "session" && t.owns(k.Name) {

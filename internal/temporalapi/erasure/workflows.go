@@ -5,7 +5,9 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
+	"github.com/redis/go-redis/v9"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/compozy/temporal-redis/internal/childid"
@@ -22,7 +24,8 @@ type workflow struct {
 
 	runIDs   []string
 	parentID string // an id of events
-	isOpen   bool   // its events have no final one
+	record   string // the key of its record, if it has one; see package uses
+	isOpen   bool   // as far as Redis knows
 	depth    int    // 0 for a workflow with the prefix, 1 for its unnamed child, and so on
 }
 
@@ -50,11 +53,13 @@ func (e *erasure) findWorkflows(ctx context.Context, found *inventory) (*tenant,
 	}
 
 	var next []*workflow
-	byParent, byParentRun := make(map[string][]*workflow), make(map[string][]*workflow)
+	byParent, byParentRun, byLeading := make(map[string][]*workflow), make(map[string][]*workflow), make(map[string][]*workflow)
 	for _, w := range candidates {
 		switch {
 		case e.hasPrefix(w.id):
 			next = append(next, w)
+		case !childid.IsGenerated(w.id): // its id starts with that of an unnamed child
+			byLeading[childid.Leading(w.id)] = append(byLeading[childid.Leading(w.id)], w)
 		case e.hasPrefix(w.parentID): // the parent may have nothing left in Redis
 			w.depth = 1
 			next = append(next, w)
@@ -68,7 +73,7 @@ func (e *erasure) findWorkflows(ctx context.Context, found *inventory) (*tenant,
 	for ; len(next) > 0; next = next[1:] {
 		w := next[0]
 		t.workflows[w.id], t.eventIDs[w.eventsID] = w, true
-		children := byParent[w.eventsID]
+		children := slices.Concat(byParent[w.eventsID], byLeading[w.id])
 		for _, runID := range w.runIDs {
 			children = slices.Concat(children, byParentRun[runID])
 		}
@@ -85,22 +90,26 @@ func (e *erasure) findWorkflows(ctx context.Context, found *inventory) (*tenant,
 // candidatesIn returns the workflows with the prefix, and the unnamed children of all tenants.
 func (e *erasure) candidatesIn(found *inventory) []*workflow {
 	byID, prefixes := make(map[string]*workflow), map[string]bool{e.ChannelPrefix: true}
-	for _, k := range found.keys {
-		id := childid.Leading(k.Name)
-		if e.hasPrefix(k.Name) && k.isOfWorkflow() {
-			id = k.Name
-		}
-		if id == "" {
-			continue
-		}
+	add := func(id string) *workflow {
 		if byID[id] == nil {
 			byID[id] = &workflow{id: id}
 		}
-		if k.runID != "" && k.Name == id {
-			byID[id].runIDs = append(byID[id].runIDs, k.runID)
+		return byID[id]
+	}
+	for key, k := range found.keys {
+		if id := childid.Leading(k.Name); id != "" {
+			add(id)
 		}
-		if k.Family == "events" && k.Name == id {
-			prefixes[k.Part], byID[id].eventsID = true, id
+		if !k.isOfWorkflow() {
+			continue
+		}
+		switch w := add(k.Name); {
+		case k.runID != "":
+			w.runIDs = append(w.runIDs, k.runID)
+		case k.Family == "uses":
+			w.record = key
+		case k.Family == "events":
+			prefixes[k.Part], w.eventsID = true, w.id
 		}
 	}
 	all := slices.Collect(maps.Keys(prefixes))
@@ -136,5 +145,14 @@ func (e *erasure) readEvents(ctx context.Context, w *workflow) error {
 		}
 		w.isOpen = w.isOpen || state.RunID != "" && !state.Ended()
 	}
-	return nil
+	e.advance(1, 0)
+	if len(w.logs) > 0 || w.record == "" {
+		return nil
+	}
+
+	// The events may have been deleted to free memory. A record is deleted soon after its workflow's end, so a run that
+	// has written to it, or that a sweep has seen, is open.
+	members, err := e.Redis.ZRangeByScore(ctx, w.record, &redis.ZRangeBy{Min: "-inf", Max: "+inf"}).Result()
+	w.isOpen = slices.ContainsFunc(members, func(m string) bool { return m == "swept" || strings.HasPrefix(m, "run ") && m != "run " })
+	return wrap(ctx, "read a record", err)
 }
