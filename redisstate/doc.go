@@ -21,7 +21,7 @@
 // # Promises
 //
 //   - Reading by Ref returns the JSON value that was saved, with sorted members, or an error. Overwriting an id
-//     keeps the previous version readable by its refs. The one exception, concurrent writers of the
+//     keeps the previous version readable by its refs. The one exception, many writers of the
 //     same id, is described at [Store.Set].
 //   - Every config expires, by default after 24 hours. Reading extends its TTL in the background,
 //     unless [Options.FixedTTL] is set; Extend and ExtendWorkflow extend it immediately. The plugin also

@@ -177,11 +177,11 @@ func (s *Store) Near(key Key) bool {
 // Set implements ConfigStore. All new configs share one round trip. Unchanged ones take a second,
 // which extends their TTL. Overwriting an id with different content takes three more.
 //
-// Before Set overwrites an id it stores the previous version, so that its refs keep working. If
-// another writer saves the id in between, Set stores that writer's version one round trip late.
-// Until then, reads of a ref to it return ErrNotFound (or call the Source), never different
-// content. If the connection breaks at that moment, that version is lost. To avoid this, use a new
-// id for each version.
+// Before Set overwrites an id it stores the previous version, so that its refs keep working. It starts
+// again if another writer saves the id in between. After five such rounds, or if the Redis user may
+// not call EVAL, Set stores the other writer's version one round trip late. Until then, reads of a
+// ref to it return ErrNotFound (or call the Source), never different content. If the connection
+// breaks at that moment, that version is lost.
 func (s *Store) Set(ctx context.Context, entries ...Entry) ([]Ref, error) {
 	batch, err := s.writer.save(ctx, opSet, entries)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"sync/atomic"
 
 	"github.com/redis/go-redis/v9"
 
@@ -20,6 +21,8 @@ type configWriter struct {
 	index *workflowIndex
 	near  *nearConfigs
 	uses  *useReporter
+
+	lacksScripts atomic.Bool // Redis has rejected replace.lua
 }
 
 // configWrite is a pending write of one entry of Set or Add.
@@ -52,18 +55,16 @@ func (cw *configWriter) save(ctx context.Context, op operation, entries []Entry)
 
 // savePart writes what fits into one pipeline. op is opSet, which overwrites, or opAdd, which does not.
 func (cw *configWriter) savePart(ctx context.Context, op operation, part []*configWrite) error {
-	if err := cw.create(ctx, op, part); err != nil {
-		return err
-	}
-
-	var existing []*configWrite
-	for _, w := range part {
-		if !w.isNew() {
-			existing = append(existing, w)
+	for round, pending := 1, part; len(pending) > 0; round++ {
+		err := cw.create(ctx, op, pending)
+		if err != nil {
+			return err
 		}
-	}
-	if op == opSet && len(existing) > 0 {
-		if err := cw.overwrite(ctx, existing); err != nil {
+		if op != opSet {
+			break
+		}
+		pending, err = cw.overwrite(ctx, pending, round <= maxGuardedRounds && !cw.lacksScripts.Load())
+		if err != nil {
 			return err
 		}
 	}

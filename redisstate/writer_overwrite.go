@@ -3,22 +3,34 @@ package redisstate
 import (
 	"bytes"
 	"context"
+	_ "embed" // for the Lua script
 	"errors"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/batch"
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/memory"
 )
 
 // When an id is overwritten with different content, its previous version moves to a key that
 // contains the digest, where its refs find it.
+//
+// The overwrite is guarded: a script makes sure that the id still has the content that was just copied. Otherwise it could
+// replace a later version without keeping it, if another writer came in between, or if the request arrived long after its
+// own retry. An overwrite is unguarded if the user may not run scripts, or if other writers have overtaken it in each of
+// maxGuardedRounds. It then keeps the version that it has replaced one round trip late.
 
-// overwrite finishes the writes whose ids had content before. It sends three pipelines: beforeReplacing, replace and
-// afterReplacing queue their commands. An empty pipeline takes no round trip.
-func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) error {
+const maxGuardedRounds = 5
+
+//go:embed replace.lua
+var replaceScript string
+
+// overwrite finishes the writes whose ids had content before, and returns those that have to start again. It sends three
+// pipelines: beforeReplacing, replace and afterReplacing queue their commands. An empty pipeline takes no round trip.
+func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite, isGuarded bool) (again []*configWrite, _ error) {
 	var unchanged, replacements []*replacement
 	var copies []memory.Write // on a Cluster, a previous version may go to another master
 	for _, w := range writes {
@@ -26,7 +38,7 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 		if !existed {
 			continue
 		}
-		r := &replacement{configWrite: w, old: old}
+		r := &replacement{configWrite: w, old: old, isGuarded: isGuarded}
 		if cw.isUpToDate(old, w) {
 			unchanged = append(unchanged, r)
 			continue
@@ -48,7 +60,7 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 		}
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	// An unchanged config has to be written after all if it expired before its TTL was extended. That is likely if a job
 	// saves it once per TTL.
@@ -58,22 +70,38 @@ func (cw *configWriter) overwrite(ctx context.Context, writes []*configWrite) er
 		}
 	}
 	if len(replacements) == 0 {
-		return nil
+		return nil, nil
 	}
 
-	err = cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
-		for _, r := range replacements {
-			cw.replace(ctx, p, r)
+	if err := cw.replaceAll(ctx, replacements); err != nil {
+		return nil, err
+	}
+
+	for _, r := range replacements {
+		if r.isGuarded && r.guard.Val() != 1 {
+			again = append(again, r.configWrite)
 		}
-	})
-	if err != nil {
-		return err
 	}
-
-	return cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
+	return again, cw.pipeline(ctx, opSet, func(p redis.Pipeliner) {
 		for _, r := range replacements {
 			cw.afterReplacing(ctx, p, r)
 		}
+	})
+}
+
+// replaceAll sends the commands of replace. If Redis rejects scripts, the guarded replacements do not take effect.
+func (cw *configWriter) replaceAll(ctx context.Context, replacements []*replacement) error {
+	return cw.retryInOutage(ctx, opSet, func(ctx context.Context) error {
+		err := batch.Send(ctx, cw.client.Pipelined, func(p redis.Pipeliner) {
+			for _, r := range replacements {
+				cw.replace(ctx, p, r)
+			}
+		})
+		if first := replacements[0]; first.isGuarded && rediserr.IsCommandRejected(first.guard.Err()) {
+			cw.lacksScripts.Store(true)
+			return nil
+		}
+		return opSet.wrap(ctx, err)
 	})
 }
 
@@ -84,6 +112,9 @@ type replacement struct {
 	old     storedValue
 	oldLeft *redis.DurationCmd // remaining TTL of old; after Extend it can exceed old.TTL
 	copied  *redis.Cmd         // reply to the SET that stores old as a previous version; redis.Nil if a copy existed
+
+	isGuarded bool
+	guard     *redis.IntCmd // reply of replace.lua
 }
 
 // storedValue is a config with its bytes in Redis.
@@ -142,13 +173,13 @@ func (cw *configWriter) replace(ctx context.Context, p redis.Pipeliner, r *repla
 	switch {
 	case r.old.corrupt():
 		r.oldLeft = p.PTTL(ctx, name)
-		cw.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
+		cw.set(ctx, p, r, "px", r.value.TTL.Milliseconds())
 
 	case r.old.sameContentAs(r.configWrite):
 		r.oldLeft = p.PTTL(ctx, name)
 		r.value.TTL = max(r.value.TTL, r.old.TTL)
 		r.raw = r.value.Encode(cw.envelope, r.Ref.ID)
-		cw.write(ctx, p, r.configWrite, "xx", "keepttl") // without XX, it could create a key without a TTL
+		cw.set(ctx, p, r, "xx", "keepttl") // without XX, it could create a key without a TTL
 		batch.Lengthen(ctx, p, name, r.value.TTL)
 
 	default:
@@ -158,8 +189,21 @@ func (cw *configWriter) replace(ctx context.Context, p redis.Pipeliner, r *repla
 		if left := r.oldLeft.Val(); left > r.old.TTL { // beforeReplacing did not know the remaining TTL yet
 			cw.keepPrevious(ctx, p, r.Ref.ID, r.old, left)
 		}
-		cw.write(ctx, p, r.configWrite, "px", r.value.TTL.Milliseconds())
+		cw.set(ctx, p, r, "px", r.value.TTL.Milliseconds())
 	}
+}
+
+// set queues the commands that list a replacement and store it. options are added to the SET command.
+func (cw *configWriter) set(ctx context.Context, p redis.Pipeliner, r *replacement, options ...any) {
+	if !r.isGuarded {
+		cw.write(ctx, p, r.configWrite, options...)
+		return
+	}
+	cw.index.add(ctx, p, r.value.Workflow, ID(r.Ref.ID), r.value.TTL)
+	args := []any{"eval", replaceScript, 1, cw.space.Config(r.Ref.ID), envelope.UpToDigest(r.old.raw), r.raw}
+	r.guard = redis.NewIntCmd(ctx, append(args, options...)...)
+	r.guard.SetFirstKeyPos(3)
+	_ = p.Process(ctx, r.guard) // a pipeline only queues it
 }
 
 // afterReplacing examines the replies to the commands of replace, and queues any corrections that they call for.
@@ -174,8 +218,8 @@ func (cw *configWriter) afterReplacing(ctx context.Context, p redis.Pipeliner, r
 		p.Do(ctx, "set", cw.space.Config(r.Ref.ID), r.raw, "nx", "px", r.value.TTL.Milliseconds())
 	}
 
-	// Another writer may have saved the id in between, and has refs to the content that was just overwritten. Keep that
-	// content as a previous version too.
+	// Without the guard, another writer may have saved the id in between, and has refs to the content that was just
+	// overwritten. Keep that content as a previous version too.
 	replaced, existed := cw.oldValue(r.configWrite)
 	byAnotherWriter := existed && !bytes.Equal(replaced.raw, r.old.raw)
 	if byAnotherWriter && replaced.otherContentThan(r.configWrite) {

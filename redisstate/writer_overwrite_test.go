@@ -182,3 +182,38 @@ func TestSet_saves_an_unchanged_config_that_expires_during_the_call(t *testing.T
 		t.Errorf("got the TTL %v; want %v", got, DefaultTTL)
 	}
 }
+
+func TestOverwrite_that_arrives_after_a_later_one_changes_nothing(t *testing.T) {
+	t.Parallel()
+	for name, late := range map[string]Entry{"other content": {ID: "a", Value: 2}, "another workflow": {ID: "a", Workflow: "x", Value: 1}} {
+		server := newServer(t)
+		client := newClient(t, server)
+		var last []redis.Cmder
+		watchPipelines(client, func(_ int, cmds []redis.Cmder) { last = cmds })
+		s := newStore(t, client, Options{NearCacheBytes: noNearCache})
+		save(t, s, Entry{ID: "a", Value: 1})
+		save(t, s, late)
+		overwrite := last
+		ref := save(t, s, Entry{ID: "a", Value: 3})[0]
+
+		for _, cmd := range overwrite {
+			must(t, client.Do(t.Context(), cmd.Args()...).Err())
+		}
+		if got, err := s.Get(t.Context(), ID("a")); err != nil || got.Ref != ref {
+			t.Errorf("%s: got %s, %v; want 3", name, got.JSON(), err)
+		}
+	}
+}
+
+func TestSet_ends_although_another_writer_overtakes_it_each_time(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	other := newStore(t, newClient(t, server), Options{NearCacheBytes: noNearCache})
+	var refs []Ref
+	client := newClient(t, server)
+	watchPipelines(client, func(number int, _ []redis.Cmder) { refs = append(refs, save(t, other, Entry{ID: "a", Value: number})...) })
+	own := save(t, newStore(t, client, quiet()), Entry{ID: "a", Value: "own"})
+	for _, ref := range append(refs, own...) {
+		must(t, errorOf(other.Get(t.Context(), ref.Key())))
+	}
+}
