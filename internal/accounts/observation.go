@@ -376,7 +376,13 @@ func (o observation) asRefilling(b bucket, k kind) bucket {
 // expired bucket in the meantime. before is the bucket without this response.
 func (o observation) withRetryAfter(b, before bucket) bucket {
 	hasHadItsTry := o.granted.Size > 0 && o.wasProbe() && (o.isRetry || before.TTLSeconds > 0)
-	isHeldLonger := b.delay(maxUrgentPriority+1, o.cost, cost{}) > o.retryAfter+resetToleranceSeconds
+	tolerance := resetToleranceSeconds
+	if o.NamesUnit {
+		// The cost of a model call is an estimate, so it still waits for the reserve, which refills in up to 6 s. Without
+		// that, 22 % of calls that take a third of the bucket are rejected.
+		tolerance += reserveShare * minute
+	}
+	isHeldLonger := b.delay(maxUrgentPriority+1, o.cost, cost{}) > o.retryAfter+tolerance
 	// The account's pause lasts for Retry-After too. So a bucket that expires within the pause is waiting for that try,
 	// and the responses to other requests that were in flight must not renew it.
 	awaitsTry := before.Kind != window && before.TTLSeconds > 0 && before.TTLSeconds <= o.pause+timerSlackSeconds

@@ -327,3 +327,11 @@ func TestRetryAfter_outlasts_the_response_to_an_earlier_request(t *testing.T) {
 		})
 	}
 }
+
+func TestRetryAfter_leaves_a_model_provider_its_reserve(t *testing.T) {
+	inScene(t, func(s *scene) {
+		s.script(status(429, spelledOut("Retry-After: 1", "x-ratelimit-{limit,remaining,reset}-requests: 60, 0, 60s")...))
+		s.call(s.a, "a", 10)
+		s.wantAbout("the retry, for which one request and a reserve of six have to refill", s.arrivals()[1].at, 7*time.Second)
+	})
+}
