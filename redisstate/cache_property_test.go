@@ -55,7 +55,7 @@ func leafTypes(t *testing.T) []rowType {
 		leaf(false, time.Time{}, at, at.UTC(), at.In(berlin), at.In(time.FixedZone("IST", 19800))),
 		leaf(false, nil, big.NewInt(7), new(big.Int).Lsh(big.NewInt(1), 100)),
 		leaf[json.RawMessage](false, nil, []byte(`null`), []byte(`{"a": [1, "x & y, \\u003c"]}`), []byte(`["<"]`), []byte("[\n\t1.0\n]")),
-		leaf[any](false, nil, "a", 0.5, json.Number("9007199254740993"), []any{}, map[string]any{"a": []any{true}}),
+		leaf[any](false, nil, "a", 0.5, float64(1799142266123456789), json.Number("9007199254740993"), []any{}, map[string]any{"a": []any{true}}),
 		leaf[any](true, int64(5), at, []string{"a"}, json.Number("1"), map[string]any(nil)),
 		leaf(true, math.Copysign(0, -1), math.Inf(1)),
 		leaf(true, "a", "\xff"),

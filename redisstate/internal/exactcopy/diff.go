@@ -2,8 +2,10 @@ package exactcopy
 
 import (
 	"cmp"
+	"encoding/json"
 	"math"
 	"reflect"
+	"regexp"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -30,11 +32,20 @@ func Diff[T any](original, decoded *T) (Patch, error) {
 	return patch, nil
 }
 
+// Equal reports whether *decoded equals *original without a patch.
+func Equal[T any](original, decoded *T) bool {
+	c := comparison{visited: make(map[pair]bool), isForThisProcess: true}
+	patch, isEqual := c.values(reflect.ValueOf(original).Elem(), reflect.ValueOf(decoded).Elem())
+	return isEqual && patch == nil
+}
+
 // comparison walks through an original value a and its decoded copy b. Its methods report whether the two are equal once
 // the patch is applied to b.
 type comparison struct {
 	visited map[pair]bool // ends the recursion in cycles, which an UnmarshalJSON method can create
 	field   string        // see DifferenceError.Field
+
+	isForThisProcess bool // see zonePatch
 }
 
 // pair identifies two references that are compared. It needs the type, because a struct and its first field have the
@@ -51,6 +62,9 @@ func (c *comparison) values(a, b reflect.Value) (_ Patch, isEqual bool) {
 	}
 	switch a.Kind() {
 	case reflect.Interface:
+		if isFloatAsNumber(a.Elem(), b.Elem()) {
+			return isFloat, true
+		}
 		return c.values(a.Elem(), b.Elem())
 	case reflect.Pointer:
 		if a.IsNil() || b.IsNil() {
@@ -136,7 +150,7 @@ func (c *comparison) members(a, b reflect.Value) (patch Patch, isEqual bool) {
 // structs compares two addressable structs.
 func (c *comparison) structs(a, b reflect.Value) (patch Patch, isEqual bool) {
 	if isTime(a.Type()) {
-		return zonePatch(timeOf(a), timeOf(b))
+		return zonePatch(timeOf(a), timeOf(b), c.isForThisProcess)
 	}
 	if m := messageOf(a); m != nil {
 		return nil, proto.Equal(m, messageOf(b))
@@ -150,8 +164,7 @@ func (c *comparison) structs(a, b reflect.Value) (patch Patch, isEqual bool) {
 			continue
 		}
 		field := a.Type().Field(i)
-		// Another string is no other representation. A method Cmp may ignore a currency, and Equal the case of a name.
-		if field.IsExported() || field.Type.Kind() == reflect.String || !saysEqual(a, b) {
+		if !holdsDigits(field) || !isNumber(a) || !saysEqual(a, b) {
 			c.field = cmp.Or(c.field, cmp.Or(a.Type().Name(), "struct")+"."+field.Name)
 			return nil, false
 		}
@@ -160,8 +173,38 @@ func (c *comparison) structs(a, b reflect.Value) (patch Patch, isEqual bool) {
 	return patch, true
 }
 
+// isFloatAsNumber reports whether a is a float64 that was decoded as the json.Number b, because it looks like a large id.
+func isFloatAsNumber(a, b reflect.Value) bool {
+	if a.Kind() != reflect.Float64 || b.Kind() != reflect.String {
+		return false
+	}
+	original, isPlain := reflect.TypeAssert[float64](a)
+	number, _ := reflect.TypeAssert[json.Number](b)
+	decoded, err := number.Float64()
+	return isPlain && err == nil && decoded == original
+}
+
+// holdsDigits reports whether a field can be part of the representation of a number. A currency cannot, although a
+// method Cmp may ignore it.
+func holdsDigits(field reflect.StructField) bool {
+	t := field.Type
+	if t.Kind() == reflect.Pointer {
+		return !field.IsExported() && t.Elem().PkgPath() == "math/big"
+	}
+	return !field.IsExported() && t.Kind() != reflect.String && t.Kind() != reflect.Interface && t.Kind() != reflect.Map
+}
+
+var numberText = regexp.MustCompile(`^"?-?[\d.]+([eE/][-+]?\d+)?"?$`)
+
+// isNumber reports whether the JSON of an addressable value is a number or a fraction, with or without quotes. The method
+// Equal of another type, such as a user, may compare only ids.
+func isNumber(v reflect.Value) bool {
+	text, _ := json.Marshal(v.Addr().Interface())
+	return numberText.Match(text)
+}
+
 // saysEqual reports whether two addressable values have a type that marshals itself, and are equal according to its
-// method Equal or Cmp. The methods of other types do not count, because those of a row may compare only its id.
+// method Equal or Cmp.
 func saysEqual(a, b reflect.Value) bool {
 	if !canonicaljson.MarshalsItself(a.Type()) {
 		return false

@@ -31,8 +31,8 @@ func outcome[T any](t *testing.T, original T) string {
 	if err := Apply(&decoded, patch); err != nil {
 		t.Fatal(err)
 	}
-	if rest, err := Diff(&original, &decoded); rest != nil || err != nil {
-		t.Errorf("%T: got %v, %v after the patch; want no difference", original, rest, err)
+	if !Equal(&original, &decoded) {
+		t.Errorf("%T: it differs after the patch", original)
 	}
 	text, _ = json.Marshal(patch)
 	return string(text)
@@ -72,6 +72,19 @@ type user struct {
 
 func (u user) Equal(other user) bool { return u.ID == other.ID }
 
+// account has JSON and a method Equal for an API.
+type account struct{ id, balance int }
+
+func (a account) MarshalJSON() ([]byte, error) { return []byte(`{}`), nil }
+func (a account) Equal(other account) bool     { return a.id == other.id }
+
+// price ignores its currency.
+type price struct{ currency *string }
+
+func (price) MarshalText() ([]byte, error) { return []byte("1.5"), nil }
+func (*price) UnmarshalText([]byte) error  { return nil }
+func (price) Cmp(price) int                { return 0 }
+
 // ring points to itself once it is decoded.
 type ring struct{ self *ring }
 
@@ -99,28 +112,32 @@ func TestDiff_finds_each_difference_and_patches_the_ordinary_ones(t *testing.T) 
 		Name string
 	}
 	for name, test := range map[string]struct{ got, want string }{
-		"a location":            {got: outcome(t, map[int][]*time.Time{7: {nil, &at}}), want: `{"7":{"1":"Europe/Berlin"}}`},
-		"a fixed zone":          {got: outcome(t, at.In(time.FixedZone("A B", -60))), want: `"-60 A B"`},
-		"an unexported time":    {got: outcome(t, stamp{at: at}), want: `{"0":"Europe/Berlin"}`},
-		"empty collections":     {got: outcome(t, optional{List: []int{}, Map: map[int]int{}}), want: `{"0":"empty","1":"empty"}`},
-		"NULL":                  {got: outcome(t, json.RawMessage(nil)), want: `"nil"`},
-		"jsonb":                 {got: outcome(t, json.RawMessage(`{"a": ["<\", \\u003c:", 1]}`)), want: `"jsonb"`},
-		"compact JSON":          {got: outcome(t, json.RawMessage(`["&",1]`)), want: `"compact"`},
-		"other JSON":            {got: outcome(t, json.RawMessage(`[ 1 ]`)), want: `"=[ 1 ]"`},
-		"a decimal":             {got: outcome(t, []decimal{{digits: 150, scale: 2}}), want: same},
-		"a fraction":            {got: outcome(t, big.NewFloat(1.5)), want: same},
-		"addresses":             {got: outcome(t, net.IP{10, 0, 0, 1}) + outcome(t, netip.MustParseAddr("10.0.0.1")), want: same + same},
-		"a message":             {got: outcome(t, []*durationpb.Duration{message}), want: same},
-		"a cycle":               {got: outcome(t, cyclic), want: same},
-		"a rounded decimal":     {got: outcome(t, decimal{digits: 155, scale: 2}), want: "differs in decimal.digits"},
-		"a decimal's unit":      {got: outcome(t, decimal{digits: 150, scale: 2, unit: "EUR"}), want: "differs in decimal.unit"},
-		"a lossy method":        {got: outcome(t, stamp{author: 1}), want: "differs in stamp.author"},
-		"a promoted method":     {got: outcome(t, embedsTime{Name: "a"}), want: "differs in embedsTime.Name"},
-		"the Equal of a row":    {got: outcome(t, map[string]user{"key": {blocked: true}}), want: "differs in user.blocked"},
-		"JSON that is omitted":  {got: outcome(t, user{Secret: []byte("null")}), want: "differs in user.Secret"},
-		"an integer in an any":  {got: outcome(t, map[string]any{"a": 1}), want: "differs in map[string]interface {}"},
-		"a pointer to nothing":  {got: outcome(t, new([]int)), want: "differs in *[]int"},
-		"an offset has seconds": {got: outcome(t, at.In(time.FixedZone("", 61))), want: "differs in time.Time"},
+		"a location":             {got: outcome(t, map[int][]*time.Time{7: {nil, &at}}), want: `{"7":{"1":"Europe/Berlin"}}`},
+		"a fixed zone":           {got: outcome(t, at.In(time.FixedZone("A B", -60))), want: `"-60 A B"`},
+		"a bare offset":          {got: outcome(t, at.In(time.FixedZone("", 60))), want: `"60 "`},
+		"UTC":                    {got: outcome(t, at.UTC()), want: same},
+		"the Equal of an object": {got: outcome(t, account{balance: 1}), want: "differs in account.balance"},
+		"the Cmp of a price":     {got: outcome(t, price{new("EUR")}), want: "differs in price.currency"},
+		"an unexported time":     {got: outcome(t, stamp{at: at}), want: `{"0":"Europe/Berlin"}`},
+		"empty collections":      {got: outcome(t, optional{List: []int{}, Map: map[int]int{}}), want: `{"0":"empty","1":"empty"}`},
+		"NULL":                   {got: outcome(t, json.RawMessage(nil)), want: `"nil"`},
+		"jsonb":                  {got: outcome(t, json.RawMessage(`{"a": ["<\", \\u003c:", 1]}`)), want: `"jsonb"`},
+		"compact JSON":           {got: outcome(t, json.RawMessage(`["&",1]`)), want: `"compact"`},
+		"other JSON":             {got: outcome(t, json.RawMessage(`[ 1 ]`)), want: `"=[ 1 ]"`},
+		"a decimal":              {got: outcome(t, []decimal{{digits: 150, scale: 2}}), want: same},
+		"a fraction":             {got: outcome(t, big.NewFloat(1.5)), want: same},
+		"addresses":              {got: outcome(t, net.IP{10, 0, 0, 1}) + outcome(t, netip.MustParseAddr("10.0.0.1")), want: same + same},
+		"a message":              {got: outcome(t, []*durationpb.Duration{message}), want: same},
+		"a cycle":                {got: outcome(t, cyclic), want: same},
+		"a rounded decimal":      {got: outcome(t, decimal{digits: 155, scale: 2}), want: "differs in decimal.digits"},
+		"a decimal's unit":       {got: outcome(t, decimal{digits: 150, scale: 2, unit: "EUR"}), want: "differs in decimal.unit"},
+		"a lossy method":         {got: outcome(t, stamp{author: 1}), want: "differs in stamp.author"},
+		"a promoted method":      {got: outcome(t, embedsTime{Name: "a"}), want: "differs in embedsTime.Name"},
+		"the Equal of a row":     {got: outcome(t, map[string]user{"key": {blocked: true}}), want: "differs in user.blocked"},
+		"JSON that is omitted":   {got: outcome(t, user{Secret: []byte("null")}), want: "differs in user.Secret"},
+		"an integer in an any":   {got: outcome(t, map[string]any{"a": 1}), want: "differs in map[string]interface {}"},
+		"a pointer to nothing":   {got: outcome(t, new([]int)), want: "differs in *[]int"},
+		"an offset has seconds":  {got: outcome(t, at.In(time.FixedZone("", 61))), want: "differs in time.Time"},
 	} {
 		if test.got != test.want {
 			t.Errorf("%s: got %s; want %s", name, test.got, test.want)

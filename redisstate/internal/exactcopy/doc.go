@@ -5,14 +5,15 @@
 //
 //   - the location of a time;
 //   - whether an empty slice or map is nil;
-//   - the white space and escapes of a json.RawMessage.
+//   - the white space and escapes of a json.RawMessage;
+//   - whether a large number in an interface is a float64.
 //
 // Any other difference is an error. So a patch never has the content of a field that JSON omits, which may be a secret.
 //
 // Three things are not compared: the monotonic reading of a time, the capacity of a slice, and whether two references
-// point to the same memory. Protobuf messages are compared with proto.Equal. A type that marshals itself can have
-// several representations of one value, as a decimal has for 1.5 and 1.50, so its method Equal or Cmp decides about
-// its unexported fields.
+// point to the same memory. Protobuf messages are compared with proto.Equal. A type that marshals itself as a
+// number can have several representations of one value, such as 1.5 and 1.50, so its method Equal or Cmp decides about
+// its unexported digits.
 //
 // [TypeHash] tells whether two programs have the same type.
 package exactcopy

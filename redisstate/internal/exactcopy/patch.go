@@ -1,6 +1,7 @@
 package exactcopy
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
@@ -11,7 +12,8 @@ import (
 // and is one of these:
 //
 //   - A map[string]any has the patches of fields or elements by their indexes, or of a map's members by their keys.
-//   - A string describes the location of a time (zone.go), an empty slice or map, or a spelling of JSON (spelling.go).
+//   - A string describes the location of a time (zone.go), an empty slice or map, a float64, or a spelling of JSON
+//     (spelling.go).
 //
 // Pointers and interfaces add no level. For example, {"2":{"0":"Local"}} means that the first element of the third
 // field is a local time. Patches are stored in Redis, so a change of this format needs a new formatVersion.
@@ -22,6 +24,9 @@ const (
 	isNil   = "nil"
 	isEmpty = "empty"
 )
+
+// isFloat is the patch of an interface whose json.Number has to become a float64.
+const isFloat = "float"
 
 var errMisfit = errors.New("the stored details do not fit the value")
 
@@ -39,6 +44,14 @@ func apply(v reflect.Value, patch Patch) error {
 		return errMisfit
 	case v.Kind() == reflect.Pointer:
 		return apply(v.Elem(), patch)
+	case v.Kind() == reflect.Interface && v.NumMethod() == 0 && patch == isFloat:
+		number, _ := reflect.TypeAssert[json.Number](v.Elem())
+		f, err := number.Float64()
+		if err != nil {
+			return errMisfit
+		}
+		v.Set(reflect.ValueOf(f))
+		return nil
 	case v.Kind() == reflect.Interface:
 		inner := addressable(v.Elem())
 		err := apply(inner, patch)

@@ -21,11 +21,13 @@ func isTime(t reflect.Type) bool { return t.Kind() == reflect.Struct && t.Conver
 // timeOf returns the time in v, which is addressable.
 func timeOf(v reflect.Value) *time.Time { return (*time.Time)(v.Addr().UnsafePointer()) }
 
-func zonePatch(original, decoded *time.Time) (_ Patch, isEqual bool) {
+// zonePatch compares two times. Decoding yields a local time if the offset is that of the process's time zone. So
+// another process can need a patch that this one does not, for any time but UTC.
+func zonePatch(original, decoded *time.Time, isForThisProcess bool) (_ Patch, isEqual bool) {
 	if !original.Equal(*decoded) {
 		return nil, false
 	}
-	if zone := zoneOf(*original); zone != zoneOf(*decoded) {
+	if zone := zoneOf(*original); zone != zoneOf(*decoded) || zone != "UTC" && !isForThisProcess {
 		return zone, true
 	}
 	_, want := original.Zone()

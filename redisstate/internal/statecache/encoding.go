@@ -45,8 +45,8 @@ func encode[T any](codec Codec, state T) (encoded []byte, err error) {
 	if err := applyPatch(patchText, &copied); err != nil {
 		return nil, err
 	}
-	if rest, err := exactcopy.Diff(&state, &copied); rest != nil || err != nil {
-		return nil, errors.Join(errors.New("its decoded copy differs"), err)
+	if !exactcopy.Equal(&state, &copied) {
+		return nil, errors.New("its decoded copy differs")
 	}
 	return slices.Concat(patchText, patchEnd, text), nil
 }
