@@ -2,12 +2,14 @@ package redisstate
 
 import (
 	"context"
+	"io"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -128,5 +130,49 @@ func TestCache_GetMany_retries_only_the_ids_of_a_silent_master(t *testing.T) {
 	}
 	if len(sizes) < 2 || sizes[1] != 10 {
 		t.Errorf("got requests for %v ids; want the second for the 10 without a reply", sizes)
+	}
+}
+
+// go-redis leaves the other commands alone if it gives up on a master before the deadline.
+func TestCache_GetMany_gets_the_hits_of_the_masters_that_respond(t *testing.T) {
+	t.Parallel()
+	c, ids, loads := filledCache(t, new(limitedLink), 30)
+	c.engine.Client.AddHook(redistest.OnPipeline(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		_ = send(ctx, cmds)
+		for _, cmd := range cmds {
+			if strings.HasSuffix(cmd.Args()[1].(string), "7}") {
+				cmd.SetErr(io.EOF)
+			}
+		}
+		return io.EOF
+	}))
+	if got, err := c.GetMany(t.Context(), ids...); len(got) != len(ids) || err != nil || loads.Load() != 3 {
+		t.Errorf("got %d states, %v after %d loads; want all after 3", len(got), err, loads.Load())
+	}
+}
+
+func TestCache_skips_Redis_after_it_could_not_store_a_small_state(t *testing.T) {
+	t.Parallel()
+	client, requests := newClientAt(t, unusedAddress(t)), 0
+	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		requests++
+		if len(cmds) == 1 {
+			return os.ErrDeadlineExceeded
+		}
+		return alwaysStale(ctx, cmds, send)
+	}))
+	for size, want := range map[int]int{1: 2, 300 << 10: 4} {
+		synctest.Test(t, func(t *testing.T) {
+			load := func(context.Context, string) (string, error) { return strings.Repeat("x", size), nil }
+			c, err := NewCache(client, CacheOptions[string]{Kind: "row", Load: load}, quiet())
+			must(t, err)
+			requests = 0
+			for range 2 {
+				must(t, errorOf(c.Get(t.Context(), "a")))
+			}
+			if requests != want {
+				t.Errorf("two reads of %d bytes have sent %d requests; want %d", size, requests, want)
+			}
+		})
 	}
 }

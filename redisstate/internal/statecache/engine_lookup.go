@@ -121,9 +121,6 @@ func retryOrder(ids []string, batch []lookup) (size int) {
 
 // lookUp reads states and their guards in one request. It creates missing guards. isCutOff means that the request has
 // failed in the middle of the reply.
-//
-// If there is no reply at all, reads skip Redis for a while: the state is in the database too, and every read would
-// otherwise wait for an unresponsive server.
 func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) (all []lookup, isCutOff bool) {
 	pipe := e.Client.Pipeline()
 	all = make([]lookup, len(ids))
@@ -140,9 +137,13 @@ func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) (all []lookup, is
 		}
 	}
 	cmds := pipe.Cmds()
-	wait, err := e.queryRedis(ctx, func(ctx context.Context) error {
-		_, err := pipe.Exec(ctx)
-		return rediserr.PipelineError(err, cmds)
+	err := e.queryRedis(ctx, func(ctx context.Context) (mayBeTooLarge bool, err error) {
+		_, err = pipe.Exec(ctx)
+		err = rediserr.PipelineError(err, cmds)
+		// If some ids have no error, the reply was not too long. One master of a Cluster has failed.
+		isUsable := func(seen lookup) bool { return seen.err() == nil }
+		isCutOff = rediserr.ReasonOf(err).AboutConnection() && slices.ContainsFunc(all, lookup.isAnswered) && !slices.ContainsFunc(all, isUsable)
+		return isCutOff, err
 	})
 	_, _ = rediserr.Settle(cmds, err) // sets the error on commands that were not sent
 
@@ -153,31 +154,30 @@ func (e *Engine[T]) lookUp(ctx context.Context, ids ...string) (all []lookup, is
 		}
 	}
 	e.noteSize(bytes, found)
-
-	hasFailed := !errors.Is(err, errSkipped) && ctx.Err() == nil && rediserr.ReasonOf(err).AboutConnection()
-	isCutOff = hasFailed && slices.ContainsFunc(all, lookup.isAnswered)
-	if hasFailed && !isCutOff && wait >= e.failedWait() {
-		e.lastFailure.Store(&failure{at: time.Now(), wait: wait})
-	}
-	return all, isCutOff
+	return all, isCutOff && ctx.Err() == nil
 }
 
-// queryRedis calls do, which sends a request to Redis, and returns the timeout that it has given do.
+// queryRedis calls do, which sends a request to Redis, with a timeout. After a connection failure
+// or a timeout it skips Redis for a while: the state is in the database too, and every read would
+// otherwise wait for an unresponsive server. A request that may just have been too large does not count.
 //
-// While reads skip Redis, a request is still sent if it can wait more than twice as long as the one that failed. So a
-// caller with 3 ms left does not turn the cache off for the others, while callers with similar deadlines all skip a Redis
-// that hangs.
-func (e *Engine[T]) queryRedis(ctx context.Context, do func(context.Context) error) (wait time.Duration, err error) {
-	wait = e.Wait
+// A request is still sent if it can wait more than twice as long as the one that failed. So a caller with 3 ms left does
+// not turn the cache off for the others, while callers with similar deadlines all skip a Redis that hangs.
+func (e *Engine[T]) queryRedis(ctx context.Context, do func(context.Context) (mayBeTooLarge bool, err error)) error {
+	wait := e.Wait
 	if end, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(end)/2) // leaves time for the load
 	}
 	if wait <= 2*e.failedWait() {
-		return wait, errSkipped
+		return errSkipped
 	}
 	bounded, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	return wait, do(bounded)
+	mayBeTooLarge, err := do(bounded)
+	if ctx.Err() == nil && rediserr.ReasonOf(err).AboutConnection() && !mayBeTooLarge && wait >= e.failedWait() {
+		e.lastFailure.Store(&failure{at: time.Now(), wait: wait})
+	}
+	return err
 }
 
 // failure is a request to which Redis did not respond.
