@@ -318,16 +318,20 @@ func TestSet_rejects_a_large_value_without_encoding_it(t *testing.T) { //nolint:
 		members[fmt.Sprint("member", i)] = 1
 	}
 	text[len(text)-1] = '}'
+	type base struct {
+		Members map[string]any `json:",omitzero"`
+	}
 	o := quiet()
 	o.MaxConfigBytes = size / 8
 	store := newStore(t, newClient(t, newServer(t)), o)
 	for name, value := range map[string]any{
-		"JSON":          json.RawMessage(text),
-		"bytes":         text,
-		"a map":         members,
-		"a string":      &struct{ Text string }{string(text)},
-		"JSON in a map": map[string]json.RawMessage{"a": text},
-		"numbers":       make([]float64, size/2),
+		"JSON":              json.RawMessage(text),
+		"bytes":             text,
+		"a map":             members,
+		"a string":          &struct{ Text string }{string(text)},
+		"an embedded field": struct{ *base }{&base{Members: members}},
+		"JSON in a map":     map[string]json.RawMessage{"a": text},
+		"numbers":           make([]float64, size/2),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)

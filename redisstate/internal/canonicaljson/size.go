@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"unicode/utf16"
@@ -122,7 +123,8 @@ func (c *sizeCounter) add(v reflect.Value, l *layout, depth int) {
 		c.add(v.Elem(), l.element, depth+1)
 	case kind == reflect.Struct:
 		for _, f := range l.fields {
-			if field := v.Field(f.index); !f.omitsEmpty || !isEmpty(field) {
+			field, err := v.FieldByIndexErr(f.index) // fails behind a nil pointer
+			if err == nil && (!f.omitsEmpty || !isEmpty(field)) {
 				c.size += f.nameBytes
 				c.add(field, f.layout, depth+1)
 			}
@@ -150,7 +152,7 @@ func (c *sizeCounter) addMembers(v reflect.Value, l *layout, depth int) {
 	}
 }
 
-// isEmpty reports whether the tag omitempty could leave out a field.
+// isEmpty reports whether the tag omitempty or omitzero could leave out a field.
 func isEmpty(v reflect.Value) bool {
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
 		return v.Len() == 0
@@ -200,7 +202,7 @@ func newLayout(t reflect.Type, seen map[reflect.Type]*layout) *layout {
 	case reflect.Struct:
 		l.fields = countedFields(t)
 		for i, f := range l.fields {
-			l.fields[i].layout = newLayout(t.Field(f.index).Type, seen)
+			l.fields[i].layout = newLayout(t.FieldByIndex(f.index).Type, seen)
 		}
 	}
 	return l
@@ -208,30 +210,52 @@ func newLayout(t reflect.Type, seen map[reflect.Type]*layout) *layout {
 
 // countedField is a field of a struct that is certainly encoded, unless it is empty.
 type countedField struct {
-	index      int
+	index      []int
 	layout     *layout
 	nameBytes  int // with the quotes, the colon and the comma
 	omitsEmpty bool
 }
 
-// countedFields leaves out embedded fields, which others can hide, fields with the same name, and fields with other
-// options than omitempty, such as omitzero.
+// countedFields leaves out fields that have the same name as another one, since either may hide the other. It also
+// leaves out those that a method IsZero can omit, and those with options that only newer versions of Go know.
 func countedFields(t reflect.Type) (fields []countedField) {
-	nameOf := func(field reflect.StructField) (name, options string) {
-		name, options, _ = strings.Cut(field.Tag.Get("json"), ",")
-		return cmp.Or(name, field.Name), options
-	}
-	uses := make(map[string]int)
-	for field := range t.Fields() {
-		name, _ := nameOf(field)
-		uses[name]++
-	}
-	for field := range t.Fields() {
-		name, options := nameOf(field)
-		if isEncoded(field) && !field.Anonymous && uses[name] == 1 && (options == "" || options == "omitempty") {
+	named := make(map[string][]reflect.StructField)
+	collectFields(named, t, nil, nil)
+	for name, same := range named {
+		field := same[0]
+		options := strings.Split(field.Tag.Get("json"), ",")[1:]
+		decidesItself := field.Type.Implements(zeroer) || reflect.PointerTo(field.Type).Implements(zeroer)
+		isUncertain := func(option string) bool { return option != "omitempty" && (option != "omitzero" || decidesItself) }
+		if len(same) == 1 && field.IsExported() && !slices.ContainsFunc(options, isUncertain) {
 			nameBytes := min(len(name), len(field.Name)) + len(`"":,`) // encoding/json ignores an invalid name in a tag
-			fields = append(fields, countedField{index: field.Index[0], nameBytes: nameBytes, omitsEmpty: options != ""})
+			fields = append(fields, countedField{index: field.Index, nameBytes: nameBytes, omitsEmpty: len(options) > 0})
 		}
 	}
 	return fields
+}
+
+var zeroer = reflect.TypeFor[interface{ IsZero() bool }]()
+
+// collectFields adds the encoded fields of a struct by their names in JSON, including those of embedded structs. index and
+// outer lead to t.
+func collectFields(named map[string][]reflect.StructField, t reflect.Type, index []int, outer []reflect.Type) {
+	if slices.Contains(outer, t) {
+		return
+	}
+	for field := range t.Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		field.Index = slices.Concat(index, field.Index)
+		inner := field.Type
+		if inner.Kind() == reflect.Pointer {
+			inner = inner.Elem()
+		}
+		switch {
+		case !isEncoded(field):
+		case field.Anonymous && name == "" && inner.Kind() == reflect.Struct:
+			collectFields(named, inner, field.Index, append(slices.Clip(outer), t))
+		default:
+			name = cmp.Or(name, field.Name)
+			named[name] = append(named[name], field)
+		}
+	}
 }

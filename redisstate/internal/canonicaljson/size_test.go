@@ -50,7 +50,7 @@ func TestMinSize_counts_nothing_that_Marshal_leaves_out(t *testing.T) {
 	for _, v := range []any{
 		nil, 0, "", long, json.Number("1"), []byte(long), []int{}, [2]int{1, 2}, map[string]any{}, []any{nil, map[string]any{"a": nil}},
 		map[int]*int{1: new(1)}, map[short]int{"a": 1}, []any{1, true}, map[string]short{"a": short(long)}, []json.RawMessage{nil, []byte(`[ 1,   "\u0041"   ]`)}, time.Now(),
-		&struct{ A, B int }{A: 1}, structpb.NewBoolValue(true),
+		&struct{ A, B int }{A: 1}, struct{ *inner }{}, struct{ *inner }{&inner{long}}, structpb.NewBoolValue(true),
 		row{inner: inner{long}, Omitted: long, Zero: alwaysZero{long}, Empty: []int{}, Loser: long, hidden: long},
 	} {
 		text, err := Marshal(v)
