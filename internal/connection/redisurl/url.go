@@ -61,7 +61,7 @@ var (
 	errHost     = errors.New("URL has a host that is not like localhost, localhost:6379 or [::1]:6379")
 	errHosts    = errors.New("URL has several hosts; use redis+cluster:// or redis+sentinel:// for them")
 	errPath     = errors.New("URL needs the absolute path of the socket, for example unix:///run/redis.sock")
-	errAt       = errors.New("URL seems to have an @ in a parameter, so its host is ambiguous; write %40 for that @, or %3F for a ? in the password")
+	errAt       = errors.New("URL seems to have an @ after its host, so the host is ambiguous; write %40 for that @, or percent-encode the password")
 	errDatabase = errors.New("URL has a database that is not a number, or not 0 on a Redis Cluster")
 )
 
@@ -73,24 +73,29 @@ func Parse(raw string) (Target, error) {
 	if !known {
 		return Target{}, errScheme
 	}
-	if hasAtInQuery(s, rest) {
+	if hasStrayAt(s, rest) {
 		return Target{}, errAt
 	}
 	return parse(s, rest)
 }
 
-// parameterName matches a query that has a name like those of real parameters.
-var parameterName = regexp.MustCompile(`(?i)(^|&)(db|[a-z_]{3,})=`)
+var (
+	// realParameter matches a query that has a name like those of real parameters.
+	realParameter = regexp.MustCompile(`(?i)^\?(.*&)?(db|[a-z][\w.-]{2,})=`)
+	// realAddress matches an address that continues after its port or its database.
+	realAddress = regexp.MustCompile(`:\d{4,5}[/?#]|/\d+[?#]`)
+)
 
-// hasAtInQuery reports whether the last @ of a URL can be in its query, as in host/0?client_name=api@eu. That @ would be
-// taken for the end of a password, and all data would go to the host eu. But a password may contain @, ? and = too. So
-// a query counts only if it follows a valid address, and either that has a port, or the query has a plausible name.
-func hasAtInQuery(s scheme, text string) bool {
+// hasStrayAt reports whether the last @ of a URL can be behind its hosts, as in host/0?client_name=api@eu. That @ would
+// be taken for the end of a password, and all data would go to the host eu. But a password may contain any character
+// too. So the text before the @ has to start with a valid address, and to look like a real one or have a real parameter.
+func hasStrayAt(s scheme, text string) bool {
 	text = text[:max(strings.LastIndexByte(text, '@'), 0)]
 	for hasMore := true; hasMore; _, text, hasMore = strings.Cut(text, "@") {
-		address, query, _ := strings.Cut(text, "?")
-		isPlausible := parameterName.MatchString(query) || strings.Contains(address, ":") && strings.Contains(query, "=")
-		if _, err := parse(s, address); isPlausible && err == nil && !strings.Contains(address, "@") {
+		address := text[:strings.IndexAny(text+"@", "?#@")]
+		rest := text[len(address):]
+		looksReal := realParameter.MatchString(rest) || realAddress.MatchString(address+rest[:min(len(rest), 1)])
+		if _, err := parse(s, address); looksReal && err == nil {
 			return true
 		}
 	}
