@@ -30,6 +30,15 @@ func TestMark_learns_the_database_with_the_commands_that_its_user_may_send(t *te
 	}
 }
 
+func TestMark_asks_again_after_a_rejected_login(t *testing.T) {
+	t.Parallel()
+	m := markOf(clientWith(t, redistest.Shared(t), func(o *redis.Options) { o.Username, o.Password = "nobody", "expired" }), "n")
+	m.learnDatabase(t.Context())
+	if m.isFinal.Load() {
+		t.Error("the database is final")
+	}
+}
+
 // Readers recognize an event that was appended twice by its source.
 func TestMark_is_learned_after_an_outage_but_a_retried_event_keeps_its_source(t *testing.T) {
 	t.Parallel()
