@@ -155,7 +155,9 @@ func TestCache_skips_Redis_after_it_could_not_store_a_small_state(t *testing.T) 
 	t.Parallel()
 	client, requests := newClientAt(t, unusedAddress(t)), 0
 	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		requests++
+		if cmds[0].Name() == "set" { // a lookup or a store, and not a check of the memory
+			requests++
+		}
 		if len(cmds) == 1 {
 			return os.ErrDeadlineExceeded
 		}
