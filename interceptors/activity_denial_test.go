@@ -38,8 +38,7 @@ func (l *denyingLocks) Acquire(ctx context.Context, resource string, opts ...loc
 // available is an Availability that finds no outage.
 type available struct{}
 
-func (available) Available() bool          { return true }
-func (available) Changed() <-chan struct{} { return nil }
+func (available) Available() bool { return true }
 
 // lockHost is a host with locks.
 type lockHost struct{ locks locking.LockManager }

@@ -93,7 +93,6 @@ func TestOptions_reach_attempts_and_runs(t *testing.T) {
 		renamed: map[string]string{"DefaultPolicy": "Policies", "Pause": "AsksForTime"},
 		notCopied: []string{
 			"WorkflowID", "Registerer", "TracerProvider", // NewWorker uses these itself
-			"GatedTaskQueues", // deprecated
 		},
 	}.check(t)
 }
@@ -101,9 +100,8 @@ func TestOptions_reach_attempts_and_runs(t *testing.T) {
 func TestPause_reaches_attempts(t *testing.T) {
 	t.Parallel()
 	conversion[Pause]{
-		sample:    Pause{}.withDefaults(),
-		copies:    func(p Pause) []any { return []any{p.forAttempts()} },
-		notCopied: []string{"OutageBudget"}, // deprecated
+		sample: Pause{}.withDefaults(),
+		copies: func(p Pause) []any { return []any{p.forAttempts()} },
 	}.check(t)
 }
 
@@ -135,8 +133,7 @@ func TestResources_reach_attempts_and_runs(t *testing.T) {
 			LockHealth:        new(struct{ Availability }),
 			Temporal:          workflowservice.NewWorkflowServiceClient(nil),
 		},
-		copies:    func(r Resources) []any { return []any{r.forAttempts(), r.forRuns()} },
-		notCopied: []string{"GatedFor"}, // deprecated
+		copies: func(r Resources) []any { return []any{r.forAttempts(), r.forRuns()} },
 	}.check(t)
 }
 

@@ -29,10 +29,6 @@ type Pause struct {
 	// Attempts lets attempts ask the server for more time, and for another attempt when they are requeued. With Off,
 	// waits count against the activity's timeouts and keep its slot, and all attempts count. Defaults to on.
 	Attempts Mode
-	// OutageBudget was the longest outage that activities could wait for.
-	//
-	// Deprecated: It has no effect. An outage of any length is added to the timeouts.
-	OutageBudget time.Duration
 }
 
 // Defaults of Pause.

@@ -46,11 +46,6 @@ type PublisherOptions struct {
 	Buffer int
 	// MaxDataBytes is the largest size of Event.Data, 1 B to 1 MiB. Defaults to 16 KiB.
 	MaxDataBytes int
-	// Concurrency has no effect: the publisher sends all events that wait for a master in one round
-	// trip. It must be 0 to 256.
-	//
-	// Deprecated: Leave it unset.
-	Concurrency int
 	// Linger delays events so that those that follow soon share their round trip, at most 1 s. Defaults
 	// to 0.
 	Linger time.Duration
@@ -153,7 +148,6 @@ func (o PublisherOptions) validate() error {
 		within("Retention", o.Retention, time.Second, maxDuration),
 		within("Buffer", o.Buffer, 16, 100_000_000),
 		within("MaxDataBytes", o.MaxDataBytes, 1, 1<<20),
-		within("Concurrency", o.Concurrency, 0, 256),
 		within("Linger", o.Linger, 0, time.Second),
 		within("BusyLinger", o.BusyLinger, 0, time.Second),
 		within("Timeout", o.Timeout, time.Millisecond, maxDuration),

@@ -16,10 +16,10 @@ func TestPublisherOptions_validate_names_every_wrong_field(t *testing.T) {
 	}
 	err := PublisherOptions{
 		Namespace: "a b", ChannelPrefix: strings.Repeat("x", 300), LogLength: 1, SnapshotTasks: -1, Retention: time.Millisecond, Buffer: 1,
-		MaxDataBytes: 2 << 20, Concurrency: 1000, Timeout: -1, DrainTimeout: -1,
+		MaxDataBytes: 2 << 20, Timeout: -1, DrainTimeout: -1,
 	}.Validate()
 	wantFields(t, err, "PublisherOptions", "namespace", "channel prefix", "LogLength", "SnapshotTasks", "Retention",
-		"Buffer", "MaxDataBytes", "Concurrency", "Timeout", "DrainTimeout")
+		"Buffer", "MaxDataBytes", "Timeout", "DrainTimeout")
 }
 
 func TestSubscriberOptions_validate_names_every_wrong_field(t *testing.T) {

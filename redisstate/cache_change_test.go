@@ -74,8 +74,8 @@ func TestChanges_can_be_committed_again_after_Redis_rejected_one(t *testing.T) {
 	innerClient := newClient(t, newServer(t))
 	innerDown := outageOf(innerClient)
 	outer, inner := c.Changes(), r.newCache(t, innerClient).Changes()
-	outer.Put("a", parts{})
-	inner.Put("a", parts{})
+	outer.Invalidate("a")
+	inner.Invalidate("a")
 
 	wantCommit := func(when string, want error) {
 		t.Helper()

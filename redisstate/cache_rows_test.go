@@ -92,7 +92,7 @@ func hitsOf(c *Cache[parts]) float64 {
 func (r *rows) change(t *testing.T, c *Cache[parts]) {
 	t.Helper()
 	changes := c.Changes()
-	PutPart(changes, "a", "x", 1)
+	changes.Invalidate("a")
 	err := changes.Commit(t.Context(), func(context.Context) error {
 		r.write("a")
 		return nil

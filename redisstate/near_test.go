@@ -133,10 +133,10 @@ func TestNearCache_hit_allocates_nothing(t *testing.T) {
 	}
 }
 
-func TestNearCacheByKey_has_no_effect(t *testing.T) {
+func TestGet_by_id_does_not_read_from_memory(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)
-	s := newStore(t, newClient(t, server), Options{NearCacheByKey: true})
+	s := newStore(t, newClient(t, server), Options{})
 	save(t, s, Entry{ID: "a", Value: 1})
 	if _, err := s.Get(t.Context(), ID("a")); err != nil {
 		t.Fatal(err)

@@ -28,13 +28,6 @@ type ConfigStoreBackend struct {
 	Pass func(tb testing.TB, d time.Duration)
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
-
-	// Deprecated: The suite does not call Stored.
-	Stored func(tb testing.TB, key redisstate.Key) []byte
-	// Deprecated: The suite does not call Damage.
-	Damage func(tb testing.TB, key redisstate.Key, raw []byte)
-	// Deprecated: The suite does not call MetadataLife.
-	MetadataLife func(tb testing.TB, name string) time.Duration
 }
 
 var configStoreCases = []testCase[ConfigStoreBackend]{

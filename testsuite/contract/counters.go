@@ -20,9 +20,6 @@ type CountersBackend struct {
 	Pass func(tb testing.TB, d time.Duration)
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
-
-	// Deprecated: The suite does not call Damage.
-	Damage func(tb testing.TB, name, text string)
 }
 
 var counterCases = []testCase[CountersBackend]{

@@ -34,9 +34,6 @@ type PubSubBackend struct {
 	OpenSubscriber func(tb testing.TB, opts notifier.SubscriberOptions) PubSubSubscriber
 	// Flush deletes all data, as FLUSHALL does.
 	Flush func(tb testing.TB)
-
-	// Deprecated: The suite does not call Listeners.
-	Listeners func(tb testing.TB, channel string) int
 }
 
 var pubSubCases = []testCase[PubSubBackend]{

@@ -22,11 +22,6 @@ type SessionsBackend struct {
 	Pass func(tb testing.TB, d time.Duration)
 	// Flush deletes all stored values.
 	Flush func(tb testing.TB)
-
-	// Deprecated: The suite does not call Damage.
-	Damage func(tb testing.TB, executionID, name string, raw []byte)
-	// Deprecated: The suite does not call Stored.
-	Stored func(tb testing.TB, executionID, name string) []byte
 }
 
 var sessionCases = []testCase[SessionsBackend]{

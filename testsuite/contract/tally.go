@@ -1,9 +1,6 @@
 package contract
 
 import (
-	"errors"
-	"fmt"
-	"os"
 	"sync/atomic"
 	"testing"
 )
@@ -31,30 +28,7 @@ func newTally(t *testing.T, suite string, cases int) *Tally {
 	t.Helper()
 	tally := &Tally{suite: suite, cases: cases}
 	t.Cleanup(func() {
-		line := fmt.Sprintf("%-24s %3d of %3d cases passed   %s", suite, tally.Kept(), cases, t.Name())
-		t.Log(line)
-		if err := appendLine(os.Getenv(TallyFile), line); err != nil {
-			t.Errorf("%s: %v", TallyFile, err)
-		}
+		t.Logf("%-24s %3d of %3d cases passed   %s", suite, tally.Kept(), cases, t.Name())
 	})
 	return tally
-}
-
-// TallyFile is the environment variable that names a file to which each suite appends a line with
-// the number of passed cases, since go test does not show the logs of passed tests. Defaults to
-// none.
-//
-// Deprecated: Run go test with -v, or call [Tally.Kept].
-const TallyFile = "TEMPORAL_REDIS_TEST_TALLY"
-
-func appendLine(file, line string) error {
-	if file == "" {
-		return nil
-	}
-	f, err := os.OpenFile(file, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(line + "\n") // in one write, so that lines of several processes do not mix
-	return errors.Join(err, f.Close())
 }

@@ -126,8 +126,7 @@ func TestFailedByOutage_waits_for_the_probes_after_a_denial(t *testing.T) {
 // outageUntil is the health of a Redis that is unavailable until this time.
 type outageUntil time.Time
 
-func (o outageUntil) Available() bool        { return time.Now().After(time.Time(o)) }
-func (outageUntil) Changed() <-chan struct{} { return nil }
+func (o outageUntil) Available() bool { return time.Now().After(time.Time(o)) }
 
 func TestStatus_is_not_PAUSED_after_a_store_call_has_given_up(t *testing.T) {
 	t.Parallel()

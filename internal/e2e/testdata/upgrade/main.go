@@ -212,11 +212,11 @@ func (h host) save(ctx context.Context, text string) {
 	check(h.counters.SetGauge(ctx, h.id, float64(len(text))))
 	commit := func(context.Context) error { return nil }
 	states := h.states.Changes()
-	states.Put(h.id, text)
+	changeState(states, h.id, text)
 	check(states.Commit(ctx, commit))
 	must(h.parts.Get(ctx, h.id)) // caches the state, because the first release only writes a part into a cached state
 	parts := h.parts.Changes()
-	redisstate.PutPart(parts, h.id, text, text)
+	changePart(parts, h.id, text)
 	check(parts.Commit(ctx, commit))
 }
 
