@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"fmt"
 	"slices"
 
 	workerpb "go.temporal.io/api/worker/v1"
@@ -21,17 +20,4 @@ func addVersion(request any) {
 			heartbeat.Plugins[at] = &workerpb.PluginInfo{Name: Name, Version: Version}
 		}
 	}
-}
-
-// OldServer reports whether a Temporal server of this version, with its default settings, counts
-// waits for Redis and locks against each activity's StartToCloseTimeout. Versions before 1.28.1 do.
-//
-// Programs do not need it: `temporal-redis doctor` checks the server.
-func OldServer(version string) bool {
-	var major, minor, patch int
-	parsed, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)
-	if parsed < 2 { // not even major and minor
-		return false
-	}
-	return slices.Compare([]int{major, minor, patch}, []int{1, 28, 1}) < 0
 }

@@ -3,11 +3,11 @@ package doctor
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/sdk/client"
-
-	"github.com/compozy/temporal-redis/worker"
 )
 
 const withoutExtension = "waits for Redis and locks count against an activity's timeouts"
@@ -23,7 +23,7 @@ func checkAttempts(ctx context.Context, d *doctorCommand, c client.Client, versi
 	switch {
 	case err == nil, notFound:
 		d.add(statusOK, "temporal", "attempts", "workers may change the options of activities, so a Redis outage uses no attempts")
-	case off && worker.OldServer(version):
+	case off && isOldServer(version):
 		d.add(statusWarn, "temporal", "attempts", "on Temporal %s, %s; use 1.28.1 or newer, "+
 			"or set frontend.activityAPIsEnabled in the dynamic configuration of 1.28.0", version, withoutExtension)
 	case off:
@@ -36,4 +36,15 @@ func checkAttempts(ctx context.Context, d *doctorCommand, c client.Client, versi
 		d.add(statusWarn, "temporal", "attempts", "UpdateActivityOptions failed: %v; if it fails for workers too, %s; "+
 			"check --temporal-namespace and the server's log", err, withoutExtension)
 	}
+}
+
+// isOldServer reports whether a Temporal server of this version, with its default settings, counts
+// waits for Redis and locks against each activity's StartToCloseTimeout. Versions before 1.28.1 do.
+func isOldServer(version string) bool {
+	var major, minor, patch int
+	parsed, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)
+	if parsed < 2 { // not even major and minor
+		return false
+	}
+	return slices.Compare([]int{major, minor, patch}, []int{1, 28, 1}) < 0
 }
