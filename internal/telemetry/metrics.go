@@ -141,9 +141,6 @@ func newMetrics(reg prometheus.Registerer) (*Metrics, error) {
 	m.registerQueueLimits(r)
 	m.registerProviders(r)
 	m.registerMemory(r)
-	// Dashboards of earlier releases ask for these series.
-	r.gauge("redis_paused_polls", "Always 0.")
-	r.counters("redis_near_cache_total", "Always 0.", "event", "filled", "overtaken", "bell", "flushed")
 	return m, r.err
 }
 
