@@ -75,7 +75,7 @@ func run(ctx context.Context, args []string, s cli.Streams, env cli.Lookup) int 
 
 	usageIsRight := false
 	root.PersistentPreRun = func(*cobra.Command, []string) { usageIsRight = true } // cobra has checked the arguments by then
-	root.SetArgs(normalized(root, args))
+	root.SetArgs(withHelpFlag(args))
 	command, err := root.ExecuteContextC(ctx)
 	exit, hasCode := errors.AsType[exitError](err)
 	switch {
@@ -119,31 +119,10 @@ func usageText(err error) string {
 	return strings.Join(strings.Fields(text), " ")
 }
 
-// normalized rewrites "help X" as "X --help", and long flags with one dash as flags with two.
-func normalized(root *cobra.Command, given []string) (args []string) {
-	args = slices.Clone(given)
-	if len(args) > 1 && args[0] == "help" { // "help X" becomes "X --help", for which cobra rejects an unknown X
-		args = append(args[1:], "--help")
-	}
-	for i, arg := range args {
-		if arg == "--" { // no flags follow
-			break
-		}
-		flag, hasDash := strings.CutPrefix(arg, "-")
-		if hasDash && hasFlag(root, flag) { // earlier versions also accepted one dash
-			args[i] = "-" + arg
-		}
+// withHelpFlag rewrites "help X" as "X --help", for which cobra rejects an unknown X.
+func withHelpFlag(args []string) []string {
+	if len(args) > 1 && args[0] == "help" {
+		return slices.Concat(args[1:], []string{"--help"})
 	}
 	return args
-}
-
-// hasFlag reports whether word, such as "timeout=1s", names a flag of any command. This tells flags from values that
-// merely begin with a dash.
-func hasFlag(root *cobra.Command, word string) bool {
-	name, _, _ := strings.Cut(word, "=")
-	return slices.ContainsFunc(append(root.Commands(), root), func(c *cobra.Command) bool {
-		c.InitDefaultHelpFlag()
-		c.InitDefaultVersionFlag()
-		return c.Flags().Lookup(name) != nil
-	})
 }

@@ -61,7 +61,7 @@ func TestRun_explains_wrong_usage(t *testing.T) {
 		"a flag with one letter": {args: []string{"locks", "-r=redis://:C4n4ry@host"}, code: exitUsage, err: "unknown shorthand flag: 'r' ("},
 		"help of no command":     {args: []string{"help", "lock"}, code: exitUsage, err: "unknown command"},
 		"no migrator":            {args: []string{"migrate", "directory"}, code: exitUsage, err: "make migrate"},
-		"a flag with one dash":   {args: []string{"locks", "-timeout", "1s"}, code: exitFailed, err: "no Redis given"},
+		"a flag with one dash":   {args: []string{"locks", "-timeout", "1s"}, code: exitUsage, err: "unknown shorthand flag: 't' (see"},
 		"a Redis that is down":   {args: []string{"locks", "--redis", "redis://:C4n4ry@127.0.0.1:1"}, code: exitFailed, err: "unavailable"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestRun_explains_wrong_usage(t *testing.T) {
 func TestRun_takes_ids_that_begin_with_a_dash(t *testing.T) {
 	t.Parallel()
 	env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
-	if _, _, err := runCLI(t, env, "config", "-timeout", "5s", "--", "-order"); !strings.Contains(err, `no config "-order"`) {
+	if _, _, err := runCLI(t, env, "config", "--timeout", "5s", "--", "-order"); !strings.Contains(err, `no config "-order"`) {
 		t.Errorf("got errors %q; want one about the config -order", err)
 	}
 	if _, out, err := runCLI(t, env, "config", "--workflow", "-order-17"); !strings.Contains(out, `workflow "-order-17" has no configs`) {

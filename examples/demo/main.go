@@ -44,9 +44,6 @@ func parse(args []string) (s settings, err error) {
 	f.StringVar(&s.redis, "redis", "", "")
 	f.StringVar(&s.temporal, "temporal", "", "")
 	f.BoolVar(&s.chaos, "chaos", true, "")
-	f.String("tree", "", "") // earlier versions had this flag and the next two
-	f.String("out", "", "")
-	f.Bool("observe", false, "")
 	if err := f.Parse(args); err != nil {
 		return s, err
 	}
@@ -56,10 +53,8 @@ func parse(args []string) (s settings, err error) {
 	given := make(map[string]bool)
 	f.Visit(func(one *flag.Flag) { given[one.Name] = true })
 	switch {
-	case f.NArg() > 0 || given["tree"] || given["out"]:
+	case f.NArg() > 0:
 		return s, errors.New("the demo runs only the program of docs/getting-started.md; start your own from there")
-	case given["observe"]:
-		return s, errors.New("--observe was removed; deploy/compose.yaml starts Prometheus and Grafana with the alerts and the dashboard")
 	case given["chaos"] && s.chaos && s.redis != "":
 		return s, errors.New("--chaos kills only a Redis that the demo itself starts; leave out --redis, or --chaos")
 	}

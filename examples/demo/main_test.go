@@ -12,8 +12,6 @@ func TestDemo_explains_what_it_does_not_take(t *testing.T) {
 	t.Parallel()
 	for args, want := range map[string]string{
 		"audit.yaml":                      "docs/getting-started.md; start your own from there",
-		"--tree /usr/src":                 "docs/getting-started.md; start your own from there",
-		"--observe":                       "deploy/compose.yaml",
 		"--chaos --redis redis://h:6379":  "--chaos kills only a Redis that the demo itself starts",
 		"--redis redis://h:6379 --nobody": "demo: flag provided but not defined: -nobody (see --help)",
 	} {
