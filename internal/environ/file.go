@@ -1,18 +1,18 @@
 package environ
 
 import (
-	"bytes"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"io/fs"
 	"os"
 	"strings"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// ReadText reads a text file in UTF-8 or UTF-16, with any line endings, and returns UTF-8 with
-// "\n". It removes byte-order marks everywhere: concatenated files have them in the middle too.
+// ReadText reads a text file in UTF-8, or in UTF-16 with a byte-order mark, and returns UTF-8 in which
+// all lines end with "\n". It removes byte-order marks everywhere: concatenated files have them in the middle too.
 //
 // The error omits the file name, because the user may have passed the secret itself instead.
 func ReadText(file string) (string, error) {
@@ -23,7 +23,8 @@ func ReadText(file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return normalizer.Replace(decode(content)), nil
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
+	return normalizer.Replace(string(text)), err
 }
 
 var normalizer = strings.NewReplacer(
@@ -31,27 +32,6 @@ var normalizer = strings.NewReplacer(
 	"\r\n", "\n",
 	"\r", "\n",
 )
-
-// decode returns text as UTF-8. UTF-16 starts with its byte-order mark, or else with an ASCII
-// character, one of whose two bytes is 0.
-func decode(content []byte) string {
-	firstZero := bytes.IndexByte(content, 0)
-	switch {
-	case bytes.HasPrefix(content, []byte{0xFF, 0xFE}), firstZero == 1:
-		return fromUTF16(content, binary.LittleEndian)
-	case bytes.HasPrefix(content, []byte{0xFE, 0xFF}), firstZero == 0:
-		return fromUTF16(content, binary.BigEndian)
-	}
-	return string(content)
-}
-
-func fromUTF16(content []byte, order binary.ByteOrder) string {
-	units := make([]uint16, len(content)/2)
-	for i := range units {
-		units[i] = order.Uint16(content[2*i:])
-	}
-	return string(utf16.Decode(units))
-}
 
 // ReadPEM is ReadText for certificates and keys. It also repairs two things that make encoding/pem
 // silently skip a block: indented lines, and files that were concatenated without a line break.

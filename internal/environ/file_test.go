@@ -37,13 +37,11 @@ func TestReadText_reads_what_editors_of_any_system_save(t *testing.T) {
 	const text = "# Schlüssel\na:b\n"
 	windows := strings.ReplaceAll(text, "\n", "\r\n")
 	for name, content := range map[string]string{
-		"plain":                            text,
-		"carriage returns alone":           strings.ReplaceAll(text, "\n", "\r"),
-		"UTF-8 with a mark":                mark + windows,
-		"UTF-16 as PowerShell saves it":    inUTF16(mark+windows, binary.LittleEndian),
-		"UTF-16, big-endian":               inUTF16(mark+text, binary.BigEndian),
-		"UTF-16 without a mark":            inUTF16(text, binary.LittleEndian),
-		"UTF-16, big-endian, without mark": inUTF16(text, binary.BigEndian),
+		"plain":                         text,
+		"carriage returns alone":        strings.ReplaceAll(text, "\n", "\r"),
+		"UTF-8 with a mark":             mark + windows,
+		"UTF-16 as PowerShell saves it": inUTF16(mark+windows, binary.LittleEndian),
+		"UTF-16, big-endian":            inUTF16(mark+text, binary.BigEndian),
 	} {
 		if got, err := environ.ReadText(fileWith(t, content)); got != text || err != nil {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, text)
