@@ -223,13 +223,13 @@ func TestFleet_shares_a_lock_with_a_version_that_always_blocks(t *testing.T) {
 		})
 	}
 	// Faster waiters get more grants, so this version must not run inside the test, under the race detector.
-	old, current := buildReleased(t, testinfra.Releases["0.8.0"]), buildUpgrade(t, "..")
+	old, current := buildReleased(t, testinfra.Releases[testinfra.LastRelease]), buildUpgrade(t, "..")
 	for range fleetSize / 2 {
 		compete(old, &ofOld)
 		compete(current, &ofCurrent)
 	}
 	processes.Wait()
-	t.Logf("version 0.8.0 got %d of %d grants", ofOld.Load(), grants)
+	t.Logf("version %s got %d of %d grants", testinfra.LastRelease, ofOld.Load(), grants)
 	if min(ofOld.Load(), ofCurrent.Load()) < grants/3 {
 		t.Error("want at least a third for each version")
 	}

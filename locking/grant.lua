@@ -24,8 +24,7 @@
 --           where an ACL denies that key
 --
 -- Reply: {'granted', fencing token, the copy before this grant, other taken permits if they were counted...}
---    or: {'refused', the lock of the oldest holder, legacyAt, free permits...}
--- legacyAt is the latest "at" among the holders with a version before 0.9.0, or '0'.
+--    or: {'refused', the lock of the oldest holder, free permits...}
 local lock, counter, copy = KEYS[1], KEYS[2], KEYS[3]
 local wanted, proposedFence, historyTTL = ARGV[1], ARGV[2], ARGV[3]
 local token = string.sub(wanted, 1, 22)
@@ -68,23 +67,16 @@ local function grant()
 	return {'granted', fence, previous or ''}
 end
 
--- Returns the "at" of a lock as text, or nil, and whether its holder has a version before 0.9.0.
-local function grantTime(value)
-	local at, nextField = string.match(value, '"at":(%d+),?"?(%a*)')
-	return at, at and nextField ~= 'yields'
-end
-
 local found = redis.call('GET', lock)
 if found == wanted and type(redis.pcall('GET', copy .. ':' .. token)) == 'string' then -- fails while a Cluster moves the slot
 	redis.call('DEL', lock) -- the request has arrived after its own release, or after ForceRelease
-	return {'refused', '', '0'}
+	return {'refused', ''}
 end
 if #KEYS == 3 then -- a lock, or one specific permit
 	if found == wanted then
 		return grant()
 	end
-	local at, isLegacy = grantTime(found or '')
-	return {'refused', found or '', isLegacy and at or '0'}
+	return {'refused', found or ''}
 end
 
 -- The rest is for a request that will take any permit of a limit.
@@ -105,16 +97,17 @@ local wasGranted = found == wanted and startsWith(redis.call('GET', copy), token
 
 -- Waiters share a search that has read many permits, so that its cost does not grow with their number. A shared search
 -- can only cause a refusal, never a grant. It is stored as
--- '<time in ms> <1 if a lowered limit is full> <legacyAt> <free permits with commas> <lock of the oldest holder>'.
+-- '<time in ms> <1 if a lowered limit is full> 0 <free permits with commas> <lock of the oldest holder>'.
+-- The 0 has no meaning, but version 1.0.2 cannot parse the value without it.
 local searchTTL, maxFree, maxSharedFree, maxCheapReads = 500, 8, 1000, 50
 local now, shared
 if searchKey ~= '' then
 	local time = redis.call('TIME')
 	now = time[1] * 1000 + math.floor(time[2] / 1000)
 	local stored = redis.pcall('GET', searchKey)
-	local at, isFull, legacyAt, free, oldest = string.match(type(stored) == 'string' and stored or '', '^(%d+) (%d) (%d+) ([%d,]*) (.*)')
+	local at, isFull, free, oldest = string.match(type(stored) == 'string' and stored or '', '^(%d+) (%d) %d+ ([%d,]*) (.*)')
 	if at and math.abs(now - at) <= searchTTL then -- the key outlives its TTL if the clock is set back
-		shared = {isFull = isFull == '1', legacyAt = legacyAt, free = free, oldest = oldest}
+		shared = {isFull = isFull == '1', free = free, oldest = oldest}
 	end
 end
 
@@ -152,7 +145,7 @@ local function mayTake(permit)
 	return permit > reserved and permit <= places and not full
 end
 
--- Both searches return the lock of the oldest holder, legacyAt, and the free permits that the caller may take.
+-- Both searches return the lock of the oldest holder, and the free permits that the caller may take.
 local function reuseSearch()
 	local free = {}
 	for _, isAbove in ipairs({true, false}) do -- from the requested permit on, so that waiters get different ones
@@ -165,25 +158,22 @@ local function reuseSearch()
 			end
 		end
 	end
-	return shared.oldest, shared.legacyAt, free
+	return shared.oldest, free
 end
 
 -- The search stops at maxFree permits, so it reads about as many as are taken, however large the limit is. But a
 -- waiter completes a search that was not cheap, in order to share it. In a slow Redis, more than maxFree permits are
 -- being handed over at any time, and separate searches for those would keep Redis slow.
 local function search()
-	local oldest, oldestAt, legacyAt = '', math.huge, '0'
+	local oldest, oldestAt = '', math.huge
 	local free, freeForAnyone = {}, {}
 	for step = 0, places - 1 do
 		local other = (place + step) % places + 1
 		local value = redis.pcall('GET', prefix .. other) -- fails while a Cluster moves the slot
 		if type(value) == 'string' then
-			local at, isLegacy = grantTime(value)
-			if at and tonumber(at) < oldestAt then
-				oldest, oldestAt = value, tonumber(at)
-			end
-			if isLegacy and tonumber(at) > tonumber(legacyAt) then
-				legacyAt = at
+			local at = tonumber(string.match(value, '"at":(%d+)') or '')
+			if at and at < oldestAt then
+				oldest, oldestAt = value, at
 			end
 		elseif not value then
 			if not full and #freeForAnyone < maxSharedFree then
@@ -193,20 +183,20 @@ local function search()
 				table.insert(free, tostring(other))
 			end
 			if #free == maxFree and (searchKey == '' or step < maxCheapReads or #freeForAnyone == maxSharedFree) then
-				return oldest, legacyAt, free
+				return oldest, free
 			end
 		end
 	end
 	if searchKey ~= '' then
 		table.sort(freeForAnyone)
-		local fields = {now, full and 1 or 0, legacyAt, table.concat(freeForAnyone, ','), oldest}
+		local fields = {now, full and 1 or 0, 0, table.concat(freeForAnyone, ','), oldest}
 		redis.pcall('SET', searchKey, table.concat(fields, ' '), 'PX', searchTTL) -- a full Redis rejects this
 	end
-	return oldest, legacyAt, free
+	return oldest, free
 end
 
-local oldest, legacyAt, free = (shared and reuseSearch or search)()
+local oldest, free = (shared and reuseSearch or search)()
 if mayReserve and #free == 0 then
 	redis.call('SET', reservation, ARGV[6] .. ' ' .. waiter, 'PX', reservationTTL)
 end
-return {'refused', oldest, legacyAt, unpack(free)}
+return {'refused', oldest, unpack(free)}

@@ -2,6 +2,7 @@ package locking
 
 import (
 	"errors"
+	"regexp"
 	"slices"
 	"testing"
 	"time"
@@ -73,20 +74,21 @@ func TestGrant_names_the_oldest_holder_and_no_free_permit_of_a_full_limit(t *tes
 		e.givePermits(held...)
 		for range 2 {
 			refused := e.requestFirstPermit(search{permits: 3, highest: 6, sharedKey: e.space.LimitSearch("r", 3, 6)})
-			if refused == nil || len(refused.free) > 0 || refused.holder.At != 1 || refused.legacyAt != 0 {
+			if refused == nil || len(refused.free) > 0 || refused.holder.At != 1 {
 				t.Errorf("%s: got %#v; want a refusal with only the oldest holder", name, refused)
 			}
 		}
 	}
 }
 
-// Waiters of a version before 0.9.0 do not leave wake-ups to older waiters, so the others have to know of them.
-func TestGrant_reports_that_an_early_version_holds_a_lock(t *testing.T) {
+// The pattern is the one with which version 1.0.2 parses a shared search.
+func TestGrant_shares_its_search_in_the_format_of_the_last_release(t *testing.T) {
 	t.Parallel()
 	e := newEmbeddedQuorum(t, 1)
-	must(t, e.servers[0].Set(e.keys.lock, newToken()+`{"by":"old","at":7}`))
-	_, err := e.obtain()
-	if refused, isRefusal := errors.AsType[*refusal](err); !isRefusal || refused.legacyAt != 7 {
-		t.Errorf("got %#v; want a refusal with the time of that holder", err)
+	e.givePermits(1, 3)
+	key := e.space.LimitSearch("r", 4, 4)
+	e.requestFirstPermit(search{permits: 4, highest: 4, sharedKey: key})
+	if got, _ := e.servers[0].Get(key); !regexp.MustCompile(`^\d+ 0 0 2,4 .*"at":1,"yields":true`).MatchString(got) {
+		t.Errorf("got %q; want the time, two zeros, the free permits and the oldest holder", got)
 	}
 }

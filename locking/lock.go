@@ -103,7 +103,6 @@ type refusal struct {
 	holder   holder        // who holds the lock; for a limit, who has held a permit longest; zero if unknown
 	free     []int         // other permits of the limit that are free
 	grantsIn time.Duration // the remaining quarantine of restarted masters, if that caused the refusal; otherwise 0
-	legacyAt int64         // the latest holder.At among holders that run a version before 0.9.0; 0 if there are none
 
 	// The remaining fields are set only in the combined refusal of all masters.
 	split bool      // a minority of the masters granted the lock, or no majority named one holder

@@ -79,7 +79,6 @@ func (r *replies) refusal() *refusal {
 	combined := &refusal{split: someGranted || !r.hasMajorityHolder(), free: r.freePermits()}
 	for _, one := range r.refusals {
 		combined.holder = older(combined.holder, one.holder)
-		combined.legacyAt = max(combined.legacyAt, one.legacyAt)
 	}
 	return combined
 }

@@ -47,7 +47,7 @@ func TestSearch_is_shared_by_waiters(t *testing.T) {
 			before, began := statOf(t, control, "cmdstat_get:calls="), time.Now()
 			first := searchAsWaiter(t, m, permits, held)
 			for range requests - 1 {
-				if got := searchAsWaiter(t, m, permits, held); got.holder != first.holder || got.holder.By == "" || got.legacyAt != 0 {
+				if got := searchAsWaiter(t, m, permits, held); got.holder != first.holder || got.holder.By == "" {
 					t.Fatalf("got %+v; want the holder %+v", *got, first.holder)
 				}
 			}
@@ -80,7 +80,7 @@ func TestSearch_is_shared_while_a_few_permits_are_free(t *testing.T) {
 	}
 }
 
-func TestSearch_reports_expired_permits_and_grants_of_earlier_versions_to_all_waiters(t *testing.T) {
+func TestSearch_reports_free_permits_and_the_oldest_holder_to_all_waiters(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, open func() *Manager) {
 		const permits = 6
 		m := open()
@@ -95,8 +95,8 @@ func TestSearch_reports_expired_permits_and_grants_of_earlier_versions_to_all_wa
 		for permit := 3; permit < permits; permit++ {
 			take(permit, holder{At: 1700000000000003, Yields: true}.text())
 			got := searchAsWaiter(t, m, permits, permits)
-			if len(got.free) != permits-permit || slices.Contains(got.free, permit) || got.legacyAt != 1700000000000002 {
-				t.Errorf("got %+v; want the permits above %d, and the time of permit 2", *got, permit)
+			if len(got.free) != permits-permit || slices.Contains(got.free, permit) || got.holder.At != 1700000000000001 {
+				t.Errorf("got %+v; want the permits above %d, and the holder of permit 1", *got, permit)
 			}
 		}
 	})

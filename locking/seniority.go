@@ -48,9 +48,6 @@ const (
 	// checks in at the waiter list from the start of each wait. Otherwise it would overtake the sleeping processes during
 	// the first longWait.
 	crowdTTL = 3 * time.Second
-	// legacyTTL is how long a process ignores the waiter list after the lock was granted to a process that runs a
-	// version before 0.9.0. Those versions always block, so they would get most wake-ups if newer processes slept.
-	legacyTTL = time.Minute
 	// seniorityTTL is how long a process remembers its waiting time while none of its Acquire calls is waiting. It is
 	// long enough that the process keeps its position while its first waiting activity is requeued.
 	seniorityTTL = 20 * time.Second
@@ -70,7 +67,6 @@ type seniority struct {
 	yieldsSince time.Time    // the time from which maxYield is measured; a change of urgency does not reset it
 	blocksUntil time.Time    // until when the process blocks without another check-in
 	crowdedAt   time.Time    // when the waiter list last showed many processes and long waits; see crowdTTL
-	legacyAt    time.Time    // when a version before 0.9.0 last got the lock; see legacyTTL
 	passes      atomic.Int32 // counts the wake-ups passed on (see maxPasses); atomic, because a canceled wait may still add to it
 }
 
@@ -86,7 +82,7 @@ func (s *seniority) mustSleep(ctx context.Context, m masters, w waiter) bool {
 	}
 	waited := time.Since(s.since)
 	checksIn := waited >= longWait || s.isCrowded() || w.rank.Level > urgency.Default
-	if !checksIn || s.hasLegacyPeers() || time.Now().Before(s.blocksUntil) {
+	if !checksIn || time.Now().Before(s.blocksUntil) {
 		return false
 	}
 
@@ -123,14 +119,6 @@ func (s *seniority) passCounter() *atomic.Int32 {
 	return &s.passes
 }
 
-// noteRefusal records when a process of a version before 0.9.0 last got the lock, if a refusal reports that; see
-// legacyTTL.
-func (s *seniority) noteRefusal(r *refusal) {
-	if at := time.UnixMicro(r.legacyAt); time.Since(at).Abs() < legacyTTL && at.After(s.legacyAt) {
-		s.legacyAt = at
-	}
-}
-
 // reset forgets how long the process has waited, and removes it from the waiter list. It is called after a grant.
 func (s *seniority) reset(m masters, w waiter) {
 	s.leaveList(m, w)
@@ -163,5 +151,3 @@ func (s *seniority) leaveList(m masters, w waiter) {
 func (s *seniority) isWorthKeeping() bool { return !s.since.IsZero() || s.isCrowded() }
 
 func (s *seniority) isCrowded() bool { return time.Since(s.crowdedAt) < crowdTTL }
-
-func (s *seniority) hasLegacyPeers() bool { return time.Since(s.legacyAt) < legacyTTL }

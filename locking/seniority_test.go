@@ -88,17 +88,6 @@ func TestSeniority_outlasts_timeouts_and_ends_with_a_grant(t *testing.T) {
 	})
 }
 
-func TestSeniority_is_ignored_only_after_a_recent_grant_to_an_earlier_version(t *testing.T) {
-	t.Parallel()
-	for age, want := range map[time.Duration]bool{time.Second: false, time.Hour: true, -time.Hour: true} {
-		s := seniority{since: time.Now().Add(-time.Minute)}
-		s.noteRefusal(&refusal{legacyAt: time.Now().Add(-age).UnixMicro()})
-		if got := s.mustSleep(t.Context(), &crowdedMasters{processes: 30}, waiter{}); got != want {
-			t.Errorf("got mustSleep = %v for a grant %v ago; want %v", got, age, want)
-		}
-	}
-}
-
 // passingMasters always have a more urgent waiter.
 type passingMasters struct {
 	masters

@@ -34,10 +34,9 @@ func parseGrant(reply []string) (*vote, *refusal, error) {
 		fence, errFence := strconv.ParseFloat(reply[1], 64)
 		taken, errTaken := parsePermits(reply[3:])
 		return &vote{fence: uint64(min(fence, maxFence)), previous: reply[2], taken: taken}, nil, errors.Join(errFence, errTaken)
-	case len(reply) >= 3 && reply[0] == "refused":
-		legacyAt, _ := strconv.ParseInt(reply[2], 10, 64) // only a hint, so an error does not matter
-		free, err := parsePermits(reply[3:])
-		refused := &refusal{free: free, legacyAt: legacyAt}
+	case len(reply) >= 2 && reply[0] == "refused":
+		free, err := parsePermits(reply[2:])
+		refused := &refusal{free: free}
 		refused.token, refused.holder = parseLock(reply[1])
 		return nil, refused, err
 	}

@@ -48,8 +48,7 @@ var errNotListed = errors.New("not in the waiter list")
 
 // Each waiter list is identified by a decimal number. At the default urgency, that number is the size of the limit, or
 // 0 for a lock. At other urgencies, the size is prefixed with urgencyOffset plus the level: 520000000004 is the list of
-// level 2 for a limit of 4. Version 0.9.0 treats such a list as belonging to a limit of another size, and leaves it
-// alone. A group other than 0 is a further prefix, before the level.
+// level 2 for a limit of 4. A group other than 0 is a further prefix, before the level.
 const (
 	urgencyOffset = 50
 	urgencyFactor = 10_000_000_000 // above any number of permits
