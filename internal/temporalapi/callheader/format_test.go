@@ -5,6 +5,10 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
+
+	"go.temporal.io/sdk/temporal"
+	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
@@ -42,6 +46,43 @@ func TestHeader_keeps_its_JSON_names(t *testing.T) {
 	wantEveryField(t, "header", reflect.ValueOf(h), make(map[reflect.Type]bool))
 	if want := (Policy{Config: On, Lock: Off, LockKey: "tenant", Status: On, Pause: Off}); h.Policy != want {
 		t.Errorf("got %+v; want %+v", h.Policy, want)
+	}
+}
+
+func TestEncode_writes_only_what_the_last_release_reads(t *testing.T) {
+	t.Parallel()
+	critical := Policy{Lock: On, LockKey: "tenant"}
+	for want, h := range map[string]Header{
+		`{"call":1,"named":{"locks":["a"]},"attempts":3,"original":{"locked":true}}`: {Named: &Named{Locks: []string{"a"}}},
+		`{"call":1,"policy":{"lock":1,"lock_key":"tenant"},"named":{"locks":["a"],"lock":1,"lock_key":"tenant"},` +
+			`"holds":{"inside":null,"lock":1,"lock_key":"tenant"},"attempts":3,"original":{"locked":true}}`: {
+			Policy: critical, Named: &Named{Locks: []string{"a"}}, Holds: &Holds{},
+		},
+	} {
+		h.Call = 1
+		h.CopyOptions(workflow.ActivityOptions{StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 3}}, h.Policy, true)
+		if payload, err := Encode(h); err != nil || string(payload.GetData()) != want {
+			t.Errorf("got %s, %v; want %s", payload.GetData(), err, want)
+		}
+	}
+}
+
+func TestAsWritten_replaces_the_placeholders_of_earlier_releases(t *testing.T) {
+	t.Parallel()
+	const placeholder = `"policy":{"lock":1,"lock_key":"WithLock and WithLimit need temporal-redis 0.4 or newer"}`
+	critical := Policy{Lock: On, LockKey: "tenant"}
+	for fields, want := range map[string]Policy{
+		`"named":{"locks":["a"]}`:                                                          {},
+		`"named":{"locks":["a"],"lock":1,"lock_key":"tenant"}`:                             critical,
+		`"named":{"lock":1,"lock_key":"RunLocked"},"holds":{"lock":1,"lock_key":"tenant"}`: critical,
+		`"named":{"lock":1,"lock_key":"RunLocked"},"hold":{"name":"a"}`:                    {},
+		`"canceled_since":"2026-01-01T00:00:00Z"`:                                          {},
+	} {
+		var h Header
+		testinfra.Must(t, json.Unmarshal([]byte("{"+placeholder+","+fields+"}"), &h))
+		if got := h.AsWritten().Policy; got != want {
+			t.Errorf("%s: got %+v; want %+v", fields, got, want)
+		}
 	}
 }
 

@@ -116,7 +116,7 @@ func addWorkers(d *doctorCommand, polling map[string]bool, plugins map[string]pl
 		text += "; add it to the clients of " + strings.Join(without, ", ")
 	}
 	if old := identities[oldPlugin]; len(old) > 0 {
-		text += "; upgrade " + strings.Join(old, ", ") + " before workflows call WithLock or WithLimit: releases before 0.4.0 reject such activities"
+		text += "; stop or upgrade " + strings.Join(old, ", ") + ": releases before 0.4.0 ignore the locks and limits of WithLock and WithLimit"
 	}
 	if unknown := identities[noHeartbeat]; len(unknown) > 0 {
 		text += "; the server has no heartbeat from " + strings.Join(unknown, ", ") +
