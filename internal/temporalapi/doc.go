@@ -1,6 +1,7 @@
 // Package temporalapi has no code. Its packages call the Temporal server, or plug into the SDK below the
 // interceptors:
 //
+//	activityapi    the requests that update, pause and unpause an activity, for workers and doctor
 //	activitytask   more time and attempts for activities that wait, and the slots of a worker
 //	callheader     what a workflow sends with each activity call
 //	codecprobe     whether a program encrypts its payloads, or hides its errors in gRPC

@@ -46,7 +46,7 @@
 //
 // Requests about options name an activity, not an attempt. One that arrived late would change the next attempt, so
 // the report waits for it. If the server no longer implements a request, its announced successor is used
-// (server.go).
+// (package activityapi).
 //
 // A request must not arrive between the timeout of an attempt and the start of the next. Server 1.31 records the end of
 // an attempt only for a reported failure, so it dates that retry back to 1970, and a schedule-to-start timeout expires.

@@ -8,6 +8,7 @@ import (
 
 	"go.temporal.io/api/serviceerror"
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/workflow"
 )
 
 const withoutExtension = "waits for Redis and locks count against an activity's timeouts"
@@ -15,7 +16,7 @@ const withoutExtension = "waits for Redis and locks count against an activity's 
 // checkAttempts checks whether the server lets workers change the options of an activity. The request names an activity
 // that does not exist, so a server that allows it responds "not found".
 func checkAttempts(ctx context.Context, d *doctorCommand, c client.Client, version string) {
-	missing := activityRequests{service: c.WorkflowService(), namespace: d.TemporalNamespace, workflowID: doctorName, activityID: "1"}
+	missing := requestsAbout(c.WorkflowService(), d.TemporalNamespace, workflow.Execution{ID: doctorName}, "1")
 	err := missing.extend(ctx)
 	_, notFound := errors.AsType[*serviceerror.NotFound](err)
 	_, off := errors.AsType[*serviceerror.Unimplemented](err)

@@ -10,6 +10,7 @@ import (
 
 	activitypb "go.temporal.io/api/activity/v1"
 	taskqueuepb "go.temporal.io/api/taskqueue/v1"
+	"go.temporal.io/sdk/workflow"
 	"google.golang.org/grpc/codes"
 )
 
@@ -160,7 +161,7 @@ func sendLate(ctx context.Context, c rpc) error {
 
 // moveToIdleQueue moves the short activity to a task queue that no worker polls, and then sends the request to unpause it.
 func moveToIdleQueue(ctx context.Context, c rpc) error {
-	short := activityRequests{service: c.service, namespace: "default", workflowID: c.workflowID, activityID: "short"}
+	short := requestsAbout(c.service, "default", workflow.Execution{ID: c.workflowID}, "short")
 	idle := &activitypb.ActivityOptions{TaskQueue: &taskqueuepb.TaskQueue{Name: uniqueName()}}
 	if _, err := short.update(ctx, idle, "task_queue.name"); err != nil {
 		return err

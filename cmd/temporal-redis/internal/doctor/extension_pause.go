@@ -12,7 +12,7 @@ const lateRequeueSubject = "whether workers can requeue an activity after its sc
 // server retries such an activity only if it is paused, so workers end the attempt between a pause and an unpause.
 func checkLateRequeue(ctx context.Context, a *testActivity, attempt activityRequests) problem {
 	const delay = time.Millisecond
-	if err := attempt.pause(ctx); err != nil {
+	if err := attempt.Pause(ctx, requeueReason); err != nil {
 		return lateRequestFailed("pause the activity", err)
 	}
 	if _, err := attempt.addAttempt(ctx); err != nil {
@@ -23,10 +23,10 @@ func checkLateRequeue(ctx context.Context, a *testActivity, attempt activityRequ
 	}
 
 	// If the server has ignored the pause, the activity is gone by now, and awaitAttempt reports that.
-	if err := attempt.unpause(ctx, delay); err != nil && !isGone(err) {
+	if err := attempt.Unpause(ctx, delay); err != nil && !isGone(err) {
 		return lateRequestFailed("unpause the activity", err)
 	}
-	pending, err := attempt.describe(ctx)
+	pending, err := attempt.Describe(ctx)
 	if err != nil && !isGone(err) {
 		return notChecked(lateRequeueSubject, "describe the test workflow", err)
 	}

@@ -70,7 +70,7 @@ func checkWake(ctx context.Context, attempt activityRequests, delay time.Duratio
 		return notChecked(requeueSubject, "wake the activity", err)
 	}
 
-	pending, err := attempt.describe(ctx)
+	pending, err := attempt.Describe(ctx)
 	if err != nil && !isGone(err) {
 		return notChecked(requeueSubject, "describe the test workflow", err)
 	}

@@ -132,10 +132,9 @@ var errClosed = errors.New("the activity has failed or timed out")
 func (a *testActivity) awaitAttempt(ctx context.Context) (activityRequests, error) {
 	select {
 	case info := <-a.started:
-		return activityRequests{
-			service: a.service, namespace: info.Namespace, workflowID: info.WorkflowExecution.ID, runID: info.WorkflowExecution.RunID,
-			activityID: info.ActivityID, token: info.TaskToken, startedAt: info.StartedTime,
-		}, nil
+		attempt := requestsAbout(a.service, info.Namespace, info.WorkflowExecution, info.ActivityID)
+		attempt.token, attempt.startedAt = info.TaskToken, info.StartedTime
+		return attempt, nil
 	case err := <-a.closed:
 		if timeout, ok := errors.AsType[*temporal.TimeoutError](err); ok && timeout.TimeoutType() == enumspb.TIMEOUT_TYPE_SCHEDULE_TO_START {
 			return activityRequests{}, fmt.Errorf("the task was queued for over %s", a.timeout)
