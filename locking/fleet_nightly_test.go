@@ -201,7 +201,7 @@ func TestFleet_needs_few_more_commands_with_mixed_priorities(t *testing.T) {
 	}
 }
 
-func TestFleet_shares_a_lock_with_a_version_that_always_blocks(t *testing.T) {
+func TestFleet_shares_a_lock_fairly_with_the_last_release(t *testing.T) {
 	t.Parallel()
 	const grants, work = 300, 150 * time.Millisecond
 	s := startMasters(t, 1)

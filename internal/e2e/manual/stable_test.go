@@ -10,20 +10,20 @@ import (
 
 const stableFile = here + "testdata/stable.txt"
 
-// Scripts, dashboards and frontends use these names. Never remove a line of stableFile. The line of a JSON field also
-// has its Go type, which may be renamed.
+// Scripts, dashboards and frontends use these names. Removing a line of stableFile needs an upgrade step in the
+// changelog. The line of a JSON field also has its Go type, which may be renamed.
 func TestStableNamesStay(t *testing.T) {
 	t.Parallel()
 	listed := strings.Split(strings.TrimSpace(read(t, stableFile)), "\n")
 	present := slices.Concat(namesInSource(t), jsonFields(t), flagsOfCLI(t), metricsAndLabels(t))
 	for _, name := range listed {
 		if !slices.Contains(present, name) {
-			t.Errorf("users depend on this, so bring it back: %s", name)
+			t.Errorf("users depend on this, so bring it back, or add an upgrade step: %s", name)
 		}
 	}
 	for _, name := range present {
 		if !slices.Contains(listed, name) {
-			t.Errorf("if this is to stay for good, add it to %s: %s", stableFile, name)
+			t.Errorf("if users may depend on this, add it to %s: %s", stableFile, name)
 		}
 	}
 }
