@@ -339,7 +339,7 @@ func TestLimits_overrides_and_pauses_apply_to_all_workers_and_survive_them(t *te
 	}
 }
 
-func TestLimits_warns_of_unknown_names_and_old_workers_and_asks_for_the_kind(t *testing.T) {
+func TestLimits_warns_of_unknown_names_and_foreign_permits_and_asks_for_the_kind(t *testing.T) {
 	t.Parallel()
 	f, g := newFleet(t), &gate{finish: make(chan struct{})}
 	f.queueLimit, f.code = 2, g.run
@@ -361,10 +361,10 @@ func TestLimits_warns_of_unknown_names_and_old_workers_and_asks_for_the_kind(t *
 
 	manager, err := f.plugin.Locks(t.Context())
 	must(t, err)
-	_, err = manager.Acquire(t.Context(), f.name, locking.WithPlaces(2)) // as version 0.4.0 does
+	_, err = manager.Acquire(t.Context(), f.name, locking.WithPlaces(2)) // no worker reports this permit
 	must(t, err)
-	if _, errs := f.as("oncall", "limits set NAME 1 --kind limit"); !strings.Contains(errs, "0.4.0") {
-		t.Errorf("got %q; want a warning of old workers", errs)
+	if _, errs := f.as("oncall", "limits set NAME 1 --kind limit"); !strings.Contains(errs, "acquire permits themselves") {
+		t.Errorf("got %q; want a warning of the permit", errs)
 	}
 	f.as("oncall", "limits set NAME --tokens-per-minute 600")
 	got := f.limitLines("")

@@ -11,7 +11,7 @@ import (
 // Redis decodes and encodes an account's whole state in each operation, so the state must not grow with the number of
 // workers. account.lua therefore keeps at most maxListed processes in state.Lines, and as many in state.Retrying. It
 // moves further processes to two sorted sets, one for each field. Such a set is called an overflow. An overflow only
-// serves to count waiters: Redis never consults it to grant a request, and workers of version 0.8.0 ignore it.
+// serves to count waiters: Redis never consults it to grant a request.
 //
 // Each member of such a sorted set is the id of a process. The member's score holds two numbers: the last Unix second
 // in which the entry is valid, times scoreBase, plus the number of the process's waiting requests. For example,

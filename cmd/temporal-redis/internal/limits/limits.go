@@ -172,8 +172,8 @@ func (c *limitsCommand) show(ctx context.Context, s cli.Streams, listed []worker
 	}
 	for _, l := range all {
 		if processes := ignoringProcesses(&l); len(processes) > 0 && (l.Concurrency != nil || l.Pause != nil) {
-			cli.Warn(s, "permits of %s are held by %s. Workers of version 0.4.0 and programs that acquire permits themselves "+
-				"ignore overrides and pauses; upgrade or stop them.", cli.Quoted(l.Name), someOf(processes))
+			cli.Warn(s, "permits of %s are held by %s. Programs that acquire permits themselves "+
+				"ignore overrides and pauses; stop them.", cli.Quoted(l.Name), someOf(processes))
 		}
 		for _, warning := range l.Warnings() {
 			cli.Warn(s, "%s: %s", cli.Quoted(l.Name), cli.Quoted(warning))

@@ -182,7 +182,7 @@ func optionalReports(ctx context.Context, plugin *worker.Plugin, only []limits.I
 
 // addReportedWaiters sets Held.Waiters to the count that workers report, if that is higher. Neither count is complete.
 // The lock masters see only the waiters that are blocked in Redis at this moment. The reports also include activities
-// that are queued inside a worker or were requeued, but workers of version 0.4.0 report no waiters.
+// that are queued inside a worker or were requeued, but not the waiters of programs without the plugin.
 func addReportedWaiters(held []locking.Held, reports []limits.Status) {
 	waiters := make(map[limits.ID]int)
 	for _, report := range reports {
