@@ -14,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/compozy"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
@@ -174,7 +175,7 @@ func TestPublishers_keep_no_argument(t *testing.T) {
 
 // publishingHost is the host of a client's interceptor.
 type publishingHost struct {
-	interceptors.Host
+	wiring.NoRedis
 	publisher notifier.Publisher
 }
 

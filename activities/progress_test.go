@@ -14,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/testsuite"
 	"github.com/compozy/temporal-redis/worker"
@@ -49,13 +50,11 @@ func TestProgress_fails_no_activity_whose_events_cannot_be_published(t *testing.
 	}
 }
 
-type closedHost struct{}
+type closedHost struct{ wiring.NoRedis }
 
-func (closedHost) Enter() (interceptors.Resources, func(), error) {
-	return interceptors.Resources{}, nil, worker.ErrNotRunning
+func (closedHost) Enter() (wiring.Resources, func(), error) {
+	return wiring.Resources{}, nil, worker.ErrNotRunning
 }
-
-func (closedHost) Publisher() notifier.Publisher { return nil }
 
 func TestProgress_fails_no_activity_that_starts_after_its_plugin_has_closed(t *testing.T) {
 	t.Parallel()

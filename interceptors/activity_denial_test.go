@@ -18,8 +18,8 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/locking"
-	"github.com/compozy/temporal-redis/notifier"
 )
 
 // denyingLocks return the error of a user without permissions, until these are granted.
@@ -41,13 +41,14 @@ type available struct{}
 func (available) Available() bool { return true }
 
 // lockHost is a host with locks.
-type lockHost struct{ locks locking.LockManager }
-
-func (h lockHost) Enter() (interceptors.Resources, func(), error) {
-	return interceptors.Resources{Locks: h.locks, LockHealth: available{}}, func() {}, nil
+type lockHost struct {
+	wiring.NoRedis
+	locks locking.LockManager
 }
 
-func (lockHost) Publisher() notifier.Publisher { return nil }
+func (h lockHost) Enter() (wiring.Resources, func(), error) {
+	return wiring.Resources{Locks: h.locks, LockHealth: available{}}, func() {}, nil
+}
 
 // runActivity runs an activity that does nothing, with the interceptor.
 func runActivity(inbound interceptor.WorkerInterceptor) error {
@@ -72,7 +73,7 @@ func TestActivityLogsADenialThatTheProbeMisses(t *testing.T) {
 	}
 	locks := &denyingLocks{LockManager: manager}
 	var log bytes.Buffer // read after the activity has ended
-	inbound, err := interceptors.NewWorker(lockHost{locks}, interceptors.Options{
+	inbound, err := interceptors.NewWorker(lockHost{locks: locks}, interceptors.Options{
 		DefaultPolicy: interceptors.Critical, Registerer: registry, Pause: interceptors.Pause{Hold: interceptors.Off},
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
 	})

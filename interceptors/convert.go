@@ -6,7 +6,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
 )
 
-// The internal packages cannot import this one, so they have copies of Mode, Policy, Pause, Options and Resources, with
+// The internal packages cannot import this one, so they have copies of Mode, Policy, Pause and Options, with
 // only the fields that they use. Aliases would need no conversions, but go doc shows no fields through an alias.
 
 // forAttempts returns the options of package attempt. Call it on the result of withDefaults.
@@ -63,37 +63,4 @@ func (p Policy) stored() callheader.Policy {
 		Status:  callheader.Mode(p.Status),
 		Pause:   callheader.Mode(p.Pause),
 	}
-}
-
-// hostOfAttempts returns the part of host that package attempt uses.
-func hostOfAttempts(host Host) attempt.Enter {
-	return func() (attempt.Resources, func(), error) {
-		r, release, err := host.Enter()
-		return r.forAttempts(), release, err
-	}
-}
-
-// hostOfRuns returns the part of host that package workflowrun uses.
-func hostOfRuns(host Host, holds workflowrun.Holds) workflowrun.Host {
-	enter := func() (workflowrun.Resources, func(), error) {
-		r, release, err := host.Enter()
-		return r.forRuns(), release, err
-	}
-	return workflowrun.Host{Enter: enter, Publisher: host.Publisher, Holds: holds}
-}
-
-func (r Resources) forAttempts() attempt.Resources {
-	return attempt.Resources{
-		Store:             r.Store,
-		Sessions:          r.Sessions,
-		Locks:             r.Locks,
-		Publisher:         r.Publisher,
-		TemporalNamespace: r.TemporalNamespace,
-		Health:            r.Health,
-		LockHealth:        r.LockHealth,
-	}
-}
-
-func (r Resources) forRuns() workflowrun.Resources {
-	return workflowrun.Resources{Publisher: r.Publisher, Temporal: r.Temporal}
 }

@@ -11,15 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
 
 	"github.com/compozy/temporal-redis/interceptors/internal/attempt"
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
 	"github.com/compozy/temporal-redis/internal/temporalapi/errtype"
 	"github.com/compozy/temporal-redis/internal/testinfra"
-	"github.com/compozy/temporal-redis/locking"
-	"github.com/compozy/temporal-redis/redisstate"
 )
 
 // conversion describes how the public struct T reaches the internal packages. Conversions copy field by field, and the
@@ -118,23 +115,6 @@ func TestPause_turns_off_only_the_step_that_is_Off(t *testing.T) {
 			t.Errorf("%+v: got %+v and %+v; want %+v", off, got, o.forRuns(), want)
 		}
 	}
-}
-
-func TestResources_reach_attempts_and_runs(t *testing.T) {
-	t.Parallel()
-	conversion[Resources]{
-		sample: Resources{
-			Store:             new(redisstate.Store),
-			Sessions:          new(struct{ Sessions }),
-			Locks:             new(locking.Manager),
-			Publisher:         new(recordingHost),
-			TemporalNamespace: "default",
-			Health:            new(struct{ Availability }),
-			LockHealth:        new(struct{ Availability }),
-			Temporal:          workflowservice.NewWorkflowServiceClient(nil),
-		},
-		copies: func(r Resources) []any { return []any{r.forAttempts(), r.forRuns()} },
-	}.check(t)
 }
 
 func TestPolicy_equals_its_stored_form(t *testing.T) {

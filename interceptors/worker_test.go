@@ -15,21 +15,22 @@ import (
 	"go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
-	"github.com/compozy/temporal-redis/notifier"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 )
 
 // stopped is a host that has stopped when the first attempts begin.
-type stopped struct{ attempts int } // that find it stopped
-
-func (s *stopped) Enter() (Resources, func(), error) {
-	if s.attempts > 0 {
-		s.attempts--
-		return Resources{}, nil, errors.New("stopped")
-	}
-	return Resources{}, func() {}, nil
+type stopped struct {
+	wiring.NoRedis
+	attempts int // that find it stopped
 }
 
-func (*stopped) Publisher() notifier.Publisher { return nil }
+func (s *stopped) Enter() (wiring.Resources, func(), error) {
+	if s.attempts > 0 {
+		s.attempts--
+		return wiring.Resources{}, nil, errors.New("stopped")
+	}
+	return wiring.Resources{}, func() {}, nil
+}
 
 func TestAttemptsOnAStoppedWorkerDoNotCount(t *testing.T) {
 	t.Parallel()

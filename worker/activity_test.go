@@ -12,6 +12,7 @@ import (
 	sdkworker "go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 )
 
 // runActivity executes an activity that succeeds, in the SDK's test environment. ran tells whether its code ran.
@@ -40,10 +41,10 @@ func TestActivity_of_another_Temporal_namespace_fails_a_test_only_if_it_needs_Re
 }
 
 // stoppedHost is a host whose worker has stopped.
-type stoppedHost struct{ interceptors.Host }
+type stoppedHost struct{ wiring.NoRedis }
 
-func (stoppedHost) Enter() (interceptors.Resources, func(), error) {
-	return interceptors.Resources{}, nil, errors.New("stopped")
+func (stoppedHost) Enter() (wiring.Resources, func(), error) {
+	return wiring.Resources{}, nil, errors.New("stopped")
 }
 
 func TestActivity_runs_during_a_stop_only_if_it_needs_no_Redis(t *testing.T) {

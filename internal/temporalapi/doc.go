@@ -18,5 +18,5 @@
 //	slotinfo       the arguments with which our slot suppliers call the ones that they wrap
 //	statussource   the status of a run and its tasks, from Temporal instead of Redis
 //	throttling     whether a namespace is at its rate limit
-//	wiring         what packages interceptors and worker need of each other beyond their exported interfaces
+//	wiring         what packages interceptors and worker need of each other
 package temporalapi

@@ -17,6 +17,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -56,7 +57,7 @@ func waiterWithHangingFunctions(t *testing.T, startToClose time.Duration, logger
 		LockKey:  func(activity.Info) (string, error) { return "", hang() },
 		LockKeys: map[string]func(activity.Info) ([]string, error){"tenant": func(activity.Info) ([]string, error) { return nil, hang() }},
 	}
-	c := &call{worker: workerOf(t, nil, options), res: Resources{Store: store}}
+	c := &call{worker: workerOf(t, nil, options), res: wiring.Resources{Store: store}}
 	c.clock, _ = activitytask.Begin(t.Context(), activity.Info{StartToCloseTimeout: startToClose}, activitytask.Call{})
 	return &waiter{call: c, locks: new(locker)}
 }

@@ -56,10 +56,10 @@ func (k *holdKeeper) isInside() bool { return k.header.Holds != nil }
 
 // store returns the store of holds, or nil if the host's lock manager does not support holds. validate rejects such an
 // attempt.
-func (k *holdKeeper) store() hold.Store[*locking.Lease] { return k.res.holdStore() }
+func (k *holdKeeper) store() hold.Store[*locking.Lease] { return holdStoreOf(k.res.Locks) }
 
-func (r Resources) holdStore() hold.Store[*locking.Lease] {
-	if manager, ok := r.Locks.(private.Owner[hold.Store[*locking.Lease]]); ok { // a program's own lock manager may not support holds
+func holdStoreOf(locks locking.LockManager) hold.Store[*locking.Lease] {
+	if manager, ok := locks.(private.Owner[hold.Store[*locking.Lease]]); ok { // a program's own lock manager may not support holds
 		return private.Of(manager)
 	}
 	return nil
@@ -236,7 +236,7 @@ func (k *holdKeeper) sweep(ctx context.Context, why blocker) {
 	if !k.worker.sweeper.IsDue(target) {
 		return
 	}
-	_, leave, err := k.worker.enter()
+	_, leave, err := k.worker.host.Enter()
 	if err != nil {
 		return
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/limits"
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
 	"github.com/compozy/temporal-redis/internal/temporalapi/errtype"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -49,7 +50,7 @@ func critical(t *testing.T, locks locking.LockManager, o Options) *attempt {
 	a.info.Namespace = "default"
 	a.info.WorkflowExecution.ID = "order-17"
 	a.policy = callheader.Policy{Config: callheader.Off, Lock: callheader.On, Status: callheader.Off, Pause: callheader.On}
-	a.res = Resources{Locks: locks}
+	a.res = wiring.Resources{Locks: locks}
 	a.waiter.locks = newLocker(&a.call)
 	return a
 }

@@ -117,7 +117,7 @@ func (r *requeuer) leavesOutage(since time.Time) bool {
 	// A worker that has never reached Redis probably has a wrong address. Requeue early then, because Temporal's UI
 	// shows the error only once the attempt has failed.
 	hasWrongAddress := len(r.neverReached()) > 0
-	isLasting := time.Since(cmp.Or(r.worker.plugin.FailingSince(), since)) >= briefOutage
+	isLasting := time.Since(cmp.Or(r.worker.host.FailingSince(), since)) >= briefOutage
 	// If the header lacks Attempts, requeues would raise the activity's attempt number and its retry backoff.
 	hidesRequeues := r.header.Attempts != nil
 	isWorthIt := hasWrongAddress || (isLasting && hidesRequeues)

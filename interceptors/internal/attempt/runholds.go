@@ -77,7 +77,7 @@ func (h RunHolds) Release(ctx context.Context, namespace string, run workflow.Ex
 
 // withStore calls use with the store of holds, unless the plugin is closed or has the keys of another namespace.
 func (h RunHolds) withStore(namespace string, use func(hold.Store[*locking.Lease]) error) error {
-	res, leave, err := h.Worker.enter()
+	res, leave, err := h.Worker.host.Enter()
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (h RunHolds) withStore(namespace string, use func(hold.Store[*locking.Lease
 	if err := h.Worker.events.CheckNamespace(res.TemporalNamespace, namespace); err != nil {
 		return err
 	}
-	store := res.holdStore()
+	store := holdStoreOf(res.Locks)
 	if store == nil {
 		return errNoHolds
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/hold"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
 	"github.com/compozy/temporal-redis/locking"
@@ -29,12 +30,12 @@ func TestRunHolds_retries_a_release_and_logs_a_lost_lock(t *testing.T) {
 	t.Cleanup(func() { _ = locks.Close(context.Background()) })
 
 	replies := []string{"LOADING Redis is loading the dataset in memory", ""} // one for each try
-	enter := func() (Resources, func(), error) {
+	enter := func() (wiring.Resources, func(), error) {
 		server.SetError(replies[0])
 		replies = replies[1:]
-		return Resources{Locks: locks}, func() {}, nil
+		return wiring.Resources{Locks: locks}, func() {}, nil
 	}
-	w := &Worker{enter: enter, events: new(events.Emitter), options: Options{Logger: slog.New(slog.NewTextHandler(log, nil))}}
+	w := &Worker{host: enteringHost{enter: enter}, events: new(events.Emitter), options: Options{Logger: slog.New(slog.NewTextHandler(log, nil))}}
 	RunHolds{Worker: w}.Release(t.Context(), "default", workflow.Execution{ID: "a"}, callheader.HoldRef{Name: "acme", Grant: hold.Grant{Token: "lost"}})
 	if len(replies) > 0 || !strings.Contains(log.String(), "it had lost the lock") {
 		t.Errorf("got the log %q after %d tries; want the loss after 2", log.String(), 2-len(replies))

@@ -133,7 +133,7 @@ func (s storeWaiter) failedByOutage(ctx context.Context, err error) bool {
 	defer cancel()
 	for !s.redisIsUnavailable() {
 		if !backoff.Sleep(spreading, checkEvery/4) {
-			s.worker.plugin.AwaitProbes(ctx)
+			s.worker.host.AwaitProbes(ctx)
 			if s.redisIsUnavailable() {
 				return true
 			}

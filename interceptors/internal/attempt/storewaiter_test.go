@@ -14,7 +14,6 @@ import (
 	"go.temporal.io/sdk/interceptor"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
-	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )
@@ -115,7 +114,7 @@ func TestFailedByOutage_waits_for_the_probes_after_a_denial(t *testing.T) {
 	for _, deniesUser := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			a, m := attemptOf(t, Options{}), &slowMonitors{deniesUser: deniesUser}
-			a.worker.plugin, a.res.Health = wiring.Resolve(m), m
+			a.worker.host, a.res.Health = m, m
 			if got := (storeWaiter{waiter: a.waiter}).failedByOutage(t.Context(), redisstate.ErrDenied); got != deniesUser {
 				t.Errorf("got an outage: %t; want %t", got, deniesUser)
 			}

@@ -33,6 +33,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
 	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/locking"
 )
@@ -112,8 +113,8 @@ func (s *simulation) startWorker() {
 	synctest.Wait()
 }
 
-func (s *simulation) Enter() (Resources, func(), error) {
-	return Resources{Publisher: noPublisher{}, Health: s, LockHealth: s, Locks: s}, func() {}, nil
+func (s *simulation) Enter() (wiring.Resources, func(), error) {
+	return wiring.Resources{Publisher: noPublisher{}, Health: s, LockHealth: s, Locks: s}, func() {}, nil
 }
 func (s *simulation) Available() bool { return time.Since(s.started) >= s.outage }
 

@@ -205,7 +205,7 @@ func (w *waiter) prepareThroughOutages(ctx context.Context) error {
 		w.startWait(activitytask.ForRedis)
 		w.spans.note(ctx, subjectRedis, w.requeuer.arrived)
 		if _, isOfLock := errors.AsType[*requestError](err); isOfLock {
-			w.worker.plugin.CheckMasters(ctx) // the monitors may not see the commands of the program's own client
+			w.worker.host.CheckMasters(ctx) // the monitors may not see the commands of the program's own client
 		}
 		bounded, cancel := context.WithDeadline(ctx, giveUp)
 		isAvailable := w.waitForRedis(bounded, leaves)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
+	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 )
 
 // openRuns is a server whose runs are all open. It counts the requests that it has to hold.
@@ -83,7 +84,10 @@ func TestEndOfCode_is_final_unless_another_run_may_follow(t *testing.T) {
 var errNoMoney = errors.New("no money")
 
 // panicCatcher runs the query for a run's end, and keeps its panic.
-type panicCatcher struct{ caught any }
+type panicCatcher struct {
+	wiring.NoRedis
+	caught any
+}
 
 func (c *panicCatcher) GoEnding(query func(context.Context)) {
 	defer func() { c.caught = recover() }()

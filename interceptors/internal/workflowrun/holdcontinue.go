@@ -92,7 +92,7 @@ func (i *inbound) checkLock(ctx workflow.Context, ref callheader.HoldRef) (isLos
 	limited, cancel := context.WithDeadline(context.Background(), i.checks.deadline)
 	defer cancel()
 	sdkside.WithoutDeadlockDetection(ctx, func() {
-		isLost = i.worker.host.Holds.IsLost(limited, i.info.Namespace, i.info.WorkflowExecution, ref)
+		isLost = i.worker.holds.IsLost(limited, i.info.Namespace, i.info.WorkflowExecution, ref)
 	})
 	return isLost
 }
@@ -124,7 +124,7 @@ func releaseLeft(ctx context.Context, w *Worker, server workflowservice.Workflow
 	})
 	for _, hold := range left {
 		if !hold.mayHaveActivity || !hadOpenActivities() {
-			w.host.Holds.Release(ctx, info.Namespace, info.WorkflowExecution, hold.ref)
+			w.holds.Release(ctx, info.Namespace, info.WorkflowExecution, hold.ref)
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
-type hostWithoutActivities struct{}
+type hostWithoutActivities struct{ wiring.NoRedis }
 
 func (hostWithoutActivities) PollsActivities() bool { return false }
 
@@ -33,7 +33,7 @@ func TestWorker_lets_other_workflows_pass_while_a_warning_is_logged(t *testing.T
 				}()
 				testinfra.Eventually(t, "the second workflow has passed", hasPassed.Load)
 			})
-			w = NewWorker(Host{}, wiring.Resolve(hostWithoutActivities{}), &events.Emitter{Logger: log}, Options{Logger: log})
+			w = NewWorker(hostWithoutActivities{}, nil, &events.Emitter{Logger: log}, Options{Logger: log})
 
 			warn(w, "first")
 

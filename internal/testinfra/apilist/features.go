@@ -68,7 +68,8 @@ func (l *lister) owns(o types.Object) bool {
 // named adds the lines for a named type of the module: its underlying type, fields and methods, and whether it is comparable.
 func (l *lister) named(t *types.Named) {
 	o := t.Obj()
-	if !l.owns(o) || l.seen[o] {
+	// Only package worker can make a wiring.Host, so programs reach no type through it.
+	if !l.owns(o) || l.seen[o] || o.Pkg().Name() == "wiring" {
 		return
 	}
 	l.seen[o] = true
