@@ -68,6 +68,7 @@ func (w *generatedWorkflow) execute(t *testing.T) string {
 
 	env.ExecuteWorkflow(func(ctx workflow.Context) error {
 		w.run.sdk, w.run.info = sdkside.Direct(ctx), workflow.GetInfo(ctx)
+		w.run.refs.info = w.run.info
 		w.startCoroutine(ctx, 0)
 		w.startCoroutine(ctx, 0)
 		return workflow.Await(ctx, func() bool { // the SDK calls this function once in each turn
