@@ -16,6 +16,7 @@ import (
 
 	"github.com/compozy/temporal-redis/activities"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/temporalapi/callheader"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/testsuite"
@@ -198,7 +199,7 @@ func TestLongTaskNamesAreTruncatedBetweenCharacters(t *testing.T) {
 	for _, ev := range env.Events(t.Context(), workflowID, ended) {
 		seen[ev.TaskID]++
 	}
-	first := "x" + long[:interceptors.MaxTaskBytes-2]
+	first := callheader.TaskName("x" + long + "truncated")
 	if want := map[string]int{"": 2, first: 4, "bad\ufffdutf": 4}; !maps.Equal(seen, want) {
 		t.Errorf("got the events by task %v; want %v", seen, want)
 	}
