@@ -85,6 +85,7 @@ func TestWatchLine_leaves_the_code_its_whole_heartbeat_timeout(t *testing.T) {
 				a.waiter.heartbeats.noteHeartbeat(nil)
 			}
 			if test.returns {
+				a.leave = func() {}
 				_ = a.finish(ctx, test.result)
 				cancel()
 			}
