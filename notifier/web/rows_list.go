@@ -17,6 +17,9 @@ import (
 )
 
 const (
+	// maxSearchBytes bounds a search, because each rebuild of the list looks for each word in each workflow. It has room
+	// for the whole reason of an event.
+	maxSearchBytes = 1024
 	// defaultLimit is the number of rows of each notifier.Group in the list. list.js has the same number.
 	defaultLimit = 200
 	// maxLimit is the most rows per group that a page may request.
@@ -41,9 +44,13 @@ type query struct {
 
 func queryOf(r *http.Request) (query, error) {
 	values := (&url.URL{RawQuery: strings.Clone(r.URL.RawQuery)}).Query() // fasthttp reuses the strings of a request
+	search := values.Get("search")
+	if len(search) > maxSearchBytes {
+		return query{}, fmt.Errorf("the search is %d bytes long; use at most %d", len(search), maxSearchBytes)
+	}
 	q := query{
 		selected: values.Get("workflow"),
-		words:    strings.Fields(strings.ToLower(values.Get("search"))),
+		words:    slices.Compact(slices.Sorted(strings.FieldsSeq(strings.ToLower(search)))),
 		status:   notifier.Status(strings.ToUpper(values.Get("status"))),
 		limit:    defaultLimit,
 		unfold:   values.Get("unfold"),
