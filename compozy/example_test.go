@@ -21,7 +21,6 @@ import (
 	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/compozy"
 	"github.com/compozy/temporal-redis/interceptors"
-	"github.com/compozy/temporal-redis/notifier"
 )
 
 // These stand in for the engine's types.
@@ -41,7 +40,6 @@ func engineOptions(url string, registry *prometheus.Registry) temporalredis.Opti
 	options := temporalredis.Options{
 		Redis:         temporalredis.RedisOptions{URL: url},
 		Registerer:    registry,
-		Events:        notifier.PublisherOptions{MaxDataBytes: 1 << 20}, // events carry whole outputs
 		DefaultPolicy: interceptors.Policy{Pause: interceptors.On, Status: interceptors.Off},
 		Policies: map[string]interceptors.Policy{
 			"ExecuteBasicTask": shown, "ExecuteSubtask": shown, "ExecuteRouterTask": shown, "ExecuteMemoryTask": shown,

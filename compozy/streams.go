@@ -33,7 +33,7 @@ type StreamOptions[ID ~string, E, V any] struct {
 // and Envelope. It writes events to the execution's log, interleaved with the worker plugin's events, with increasing
 // ids. It is safe for concurrent use.
 //
-// Compozy's events carry whole outputs, so raise [notifier.PublisherOptions.MaxDataBytes]: Publish rejects larger events.
+// An event may have up to 1 MiB, unless [notifier.PublisherOptions.MaxDataBytes] is set.
 type StreamPublisher[ID ~string, E, V any] struct {
 	log     streamlog.Log
 	hub     *notifier.Hub

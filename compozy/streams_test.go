@@ -3,6 +3,7 @@ package compozy_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"strings"
@@ -156,5 +157,16 @@ func TestStreamPublisher_returns_Compozys_errors_for_invalid_input(t *testing.T)
 	_, err = streams.Publish(ctx, "exec", hostEvent{Type: "x", Data: func() {}})
 	if err == nil || !strings.HasPrefix(err.Error(), "streaming: marshal payload") {
 		t.Errorf("got %v; want an error of marshaling", err)
+	}
+}
+
+func TestStreamPublisher_takes_up_to_1_MiB_by_default(t *testing.T) {
+	t.Parallel()
+	streams := newHarness(t).streams()
+	_, err := streams.Publish(t.Context(), "exec", hostEvent{Type: "complete", Data: strings.Repeat("x", 1<<20-100)})
+	must(t, err)
+	_, err = streams.Publish(t.Context(), "exec", hostEvent{Type: "complete", Data: strings.Repeat("x", 1<<20)})
+	if !errors.Is(err, notifier.ErrInvalidEvent) {
+		t.Errorf("got %v above the limit; want ErrInvalidEvent", err)
 	}
 }

@@ -44,7 +44,8 @@ type PublisherOptions struct {
 	// Above it, the publisher first drops all events but the last status of each task, then the
 	// oldest ones. Defaults to 8192.
 	Buffer int
-	// MaxDataBytes is the largest size of Event.Data, 1 B to 1 MiB. Defaults to 16 KiB.
+	// MaxDataBytes is the largest size of Event.Data, 1 B to 1 MiB. Defaults to 16 KiB, and to 1 MiB for the stream
+	// events of package compozy.
 	MaxDataBytes int
 	// Linger delays events so that those that follow soon share their round trip, at most 1 s. Defaults
 	// to 0.
@@ -96,7 +97,8 @@ type SubscriberOptions struct {
 	// WithStatusSource), at least 10 ms. Defaults to 5 s. While the source reports no change, the time
 	// between two calls doubles, up to 12 times StatusEvery. While the source fails or Redis is
 	// unavailable, it is 2 s, or StatusEvery if that is shorter. While events arrive, the source is
-	// called every 6 times StatusEvery.
+	// called every 6 times StatusEvery. These times grow once the subscriptions of a hub would need more than
+	// 20 calls a second; a shorter StatusEvery raises that bound in proportion.
 	StatusEvery time.Duration
 	// ConnectTimeout bounds how long Subscribe waits for Redis, at least 1 ms. Its context may expire
 	// earlier. Defaults to 5 s.
@@ -122,11 +124,13 @@ func (o PublisherOptions) withDefaults() PublisherOptions {
 	return o
 }
 
+const defaultStatusEvery = 5 * time.Second
+
 func (o SubscriberOptions) withDefaults() SubscriberOptions {
 	o.Buffer = cmp.Or(o.Buffer, 1024)
 	o.CheckEvery = cmp.Or(o.CheckEvery, 2*time.Second)
 	o.ProbeEvery = cmp.Or(o.ProbeEvery, time.Second)
-	o.StatusEvery = cmp.Or(o.StatusEvery, 5*time.Second)
+	o.StatusEvery = cmp.Or(o.StatusEvery, defaultStatusEvery)
 	o.ConnectTimeout = cmp.Or(o.ConnectTimeout, 5*time.Second)
 	o.Timeout = cmp.Or(o.Timeout, 3*time.Second)
 	return o
@@ -147,7 +151,7 @@ func (o PublisherOptions) validate() error {
 		within("SnapshotTasks", o.SnapshotTasks, 16, 1_000_000),
 		within("Retention", o.Retention, time.Second, maxDuration),
 		within("Buffer", o.Buffer, 16, 100_000_000),
-		within("MaxDataBytes", o.MaxDataBytes, 1, 1<<20),
+		within("MaxDataBytes", o.MaxDataBytes, 1, maxDataBytes),
 		within("Linger", o.Linger, 0, time.Second),
 		within("BusyLinger", o.BusyLinger, 0, time.Second),
 		within("Timeout", o.Timeout, time.Millisecond, maxDuration),
@@ -187,6 +191,9 @@ func checkPrefixes(namespace, channelPrefix string) error {
 	_, errChannel := keys.NewSpace("", channelPrefix)
 	return errors.Join(errNamespace, errChannel)
 }
+
+// maxDataBytes is the largest accepted MaxDataBytes.
+const maxDataBytes = 1 << 20
 
 // maxDuration is the largest accepted duration. Redis accepts it as a TTL.
 const maxDuration = 10 * 365 * 24 * time.Hour

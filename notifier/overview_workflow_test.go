@@ -11,7 +11,7 @@ func TestOverview_does_not_grow_with_each_appended_event(t *testing.T) {
 	queued := &entry{Event: progress("w", "upload"), Source: "worker", Number: 2}
 	isNew(queued)
 	for i := range 3 * maxSources {
-		appended, err := p.batchOf(progress("w", "agent"))
+		appended, err := p.batchOf(progress("w", "agent"), maxDataBytes)
 		must(t, err)
 		if !isNew(appended.entries[0]) {
 			t.Fatalf("event %d was dropped", i)
