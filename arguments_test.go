@@ -14,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/compozy"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/internal/temporalapi/wiring"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/locking"
@@ -239,7 +240,7 @@ func TestSubscribers_keep_no_argument(t *testing.T) {
 
 	after := notifier.After(r.text("epoch"), 1)
 	r.keep(after, must(hub.Subscribe(r.ctx, r.text("a"), after)))
-	r.keep(notifier.WatchWorkers(r.ctx, idleSource{}, r.text("a")))
+	r.keep(view.NewInspector(idleSource{}, func() bool { return false }).Watch(r.ctx, r.text("a")))
 	must(hub.States(r.ctx, r.text("b")))
 	must(hub.Read(r.ctx, r.text("b"), 0, 0))
 	r.keep(must(n.Subscribe(r.ctx, r.text("channel"))), must(n.SubscribePattern(r.ctx, r.text("channel*"))))

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -53,18 +54,19 @@ func ExampleNewPlugin() {
 	// Output: prompt/summary
 }
 
-// The subscription also ends if the workflow is terminated, which no worker publishes. It needs a
+// With ids of its own, a program has to tell the status source Temporal's ids. The example needs a
 // Temporal server, and a Redis at REDIS_URL.
 func ExampleNewStatusSource() {
 	ctx := context.Background()
-	plugin, err := temporalredis.NewPlugin(temporalredis.Options{})
+	plugin, err := temporalredis.NewPlugin(temporalredis.Options{WorkflowID: func(id string) string { return "shop/" + id }})
 	check(err)
 	c, err := client.Dial(client.Options{Plugins: []client.Plugin{plugin}})
 	check(err)
 	hub, err := plugin.Subscriber(ctx)
 	check(err)
 
-	sub, err := hub.Subscribe(ctx, "order-17", notifier.WithStatusSource(temporalredis.NewStatusSource(c, nil)))
+	source := temporalredis.NewStatusSource(c, func(id string) string { return strings.TrimPrefix(id, "shop/") })
+	sub, err := hub.Subscribe(ctx, "shop/order-17", notifier.WithStatusSource(source))
 	check(err)
 	defer sub.Close()
 	for event := range sub.Events() {

@@ -35,7 +35,8 @@ func Progress(ctx context.Context, data any) error {
 }
 
 // NewStatusSource returns a source that queries Temporal for what no worker publishes, such as the
-// end of a terminated workflow. Pass it to a subscription or to the handler of package notifier/web.
+// end of a terminated workflow. The plugin's subscriber has one by default. With Options.WorkflowID, or
+// without a client that has the plugin, pass one to a subscription or to the handler of package notifier/web.
 //
 // temporalID is the inverse of Options.WorkflowID, or nil if that is not set.
 func NewStatusSource(c client.Client, temporalID func(workflowID string) string) *worker.StatusSource {

@@ -60,9 +60,9 @@ func TestPage_and_recipe_recover_from_an_outage_behind_Authorize(t *testing.T) {
 	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
 	must(t, err)
 	var isDown atomic.Bool
-	var failedChecks atomic.Int32 // the recipe requests /workflow after each error response
+	var failedChecks atomic.Int32 // the recipe repeats its request after each error response
 	live, err := web.NewHandler(hub, web.Options{Authorize: func(r *http.Request, _ string) error {
-		if r.URL.Path == "/workflow" {
+		if r.URL.Path == "/events" && isDown.Load() {
 			failedChecks.Add(1)
 		}
 		if isDown.Load() {
@@ -79,7 +79,7 @@ func TestPage_and_recipe_recover_from_an_outage_behind_Authorize(t *testing.T) {
 	isDown.Store(true)
 	server.CloseClientConnections() // the streams would end within a minute
 	page.waitForText("#banner", "cannot be checked")
-	testinfra.Eventually(t, "the recipe tries again", func() bool { return failedChecks.Load() > 1 })
+	testinfra.Eventually(t, "the recipe tries again", func() bool { return failedChecks.Load() > 2 })
 	order.done(0, 1, "charge").status(1, notifier.StatusSuccess, "")
 	isDown.Store(false)
 	page.waitUntil(`window.last === 'SUCCESS' && document.querySelector('#banner').innerText === ''`)

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"sync"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 
 	"github.com/compozy/temporal-redis/internal/testinfra/servicestack"
 	"github.com/compozy/temporal-redis/notifier"
-	"github.com/compozy/temporal-redis/notifier/web"
 )
 
 // Chromium opens six connections to a host, so a page that leaves its streams open hangs after six workflows.
@@ -45,7 +45,7 @@ func TestService_follows_ten_workflows_in_a_row(t *testing.T) {
 	page.waitForText("#list", "Ended 10")
 }
 
-// The open tasks of a workflow that fails or is terminated get no final event.
+// No worker publishes an end for the open tasks of a workflow that fails or is terminated.
 func TestService_shows_the_unfinished_tasks_of_an_ended_workflow_as_canceled(t *testing.T) {
 	const want = `report: FAILED
 paragraph-1: SUCCESS
@@ -56,12 +56,7 @@ paragraph-5: CANCELED
 paragraph-6: CANCELED`
 	s := newScene(t)
 	report := s.start("report", "summarizeDocument", "", 1)
-	s.flush()
-	hub, err := newPlugin(t, map[string]string{"REDIS_URL": s.redis.URL()}, nil).Subscriber(t.Context())
-	must(t, err)
-	live, err := web.NewHandler(hub, web.Options{Authorize: web.AllowAll})
-	must(t, err)
-	page := openServicePage(t, live, "report")
+	page := openServicePage(t, liveOf(s), "report")
 	page.click("button")
 	page.waitForText("#progress", "report: RUNNING")
 
@@ -79,57 +74,51 @@ paragraph-6: CANCELED`
 	}
 }
 
-// During an outage of Redis, a status source reports the end of the workflow before the results of its tasks. The worker's
-// own final event and the events of a new run can come in between.
-func TestService_shows_the_results_that_follow_the_end_from_a_status_source(t *testing.T) {
-	const events = `data: {"kind": "status", "task_id": "paragraph-1", "call": 1, "status": "RUNNING"}
-
-data: {"kind": "status", "status": "FAILED", "reason": "terminated", "final": true, "origin": "temporal"}
-
-data: {"kind": "status", "status": "FAILED", "reason": "terminated", "final": true}
-
-data: {"kind": "status", "run_id": "next", "task_id": "paragraph-2", "call": 1, "status": "RUNNING"}
-
-data: {"kind": "status", "task_id": "paragraph-1", "call": 1, "status": "SUCCESS", "final": true, "origin": "temporal"}
-
-`
-	page := openServicePage(t, streamOf(events), "report")
-	page.click("button")
-	page.waitForText("#summary", "terminated")
-	const want = "paragraph-1: SUCCESS\nreport: FAILED"
-	if got := get[string](page, `document.querySelector('#progress').textContent`); got != want {
-		t.Errorf("the page shows\n%s\nwant\n%s", got, want)
-	}
-}
-
 // An outage of Redis can delay the results of a run until the workflow has continued as new, or even until it has ended.
 func TestService_shows_the_tasks_of_an_earlier_run_with_their_result_or_as_unknown(t *testing.T) {
-	const events = `data: {"kind": "status", "run_id": "1", "task_id": "paragraph-1", "call": 1, "status": "RUNNING"}
-
-data: {"kind": "status", "run_id": "1", "task_id": "paragraph-2", "call": 2, "status": "RUNNING"}
-
-data: {"kind": "status", "run_id": "2", "task_id": "paragraph-3", "call": 1, "status": "RUNNING"}
-
-data: {"kind": "status", "run_id": "1", "task_id": "paragraph-1", "call": 1, "status": "SUCCESS", "final": true, "earlier_run": true}
-
-data: {"kind": "status", "run_id": "2", "status": "FAILED", "reason": "terminated", "final": true}
-
-`
-	page := openServicePage(t, streamOf(events), "report")
+	s := newScene(t)
+	first := s.start("report", "summarizeDocument", "", 1).
+		task(0, "paragraph-1", 1, notifier.StatusRunning, "").
+		task(0, "paragraph-2", 1, notifier.StatusRunning, "")
+	page := openServicePage(t, liveOf(s), "report")
 	page.click("button")
+	page.waitForText("#progress", "paragraph-2: RUNNING")
+
+	second := &story{scene: s, own: first.own, calls: make(map[string]int64)}
+	second.own.RunID = "run-2"
+	second.status(1, notifier.StatusRunning, "").task(1, "paragraph-3", 1, notifier.StatusRunning, "")
+	first.task(1, "paragraph-1", 0, notifier.StatusSuccess, "")
+	second.status(2, notifier.StatusFailed, "terminated")
 	page.waitForText("#summary", "terminated")
-	const want = "paragraph-1: SUCCESS\nparagraph-2: UNKNOWN\nparagraph-3: CANCELED\nreport: FAILED"
-	if got := get[string](page, `document.querySelector('#progress').textContent`); got != want {
-		t.Errorf("the page shows\n%s\nwant\n%s", got, want)
-	}
+	page.waitForText("#progress", "report: FAILED\nparagraph-1: SUCCESS\nparagraph-2: UNKNOWN\nparagraph-3: CANCELED")
 	page.checkLayouts("service-unknown")
 }
 
-// streamOf returns a handler that sends these server-sent events.
-func streamOf(events string) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/event-stream")
-		fmt.Fprint(w, events)
+func TestService_keeps_its_job_in_the_address(t *testing.T) {
+	var s servicestack.Stack
+	t.Cleanup(s.Stop)
+	respond := make(chan struct{})
+	release := sync.OnceFunc(func() { close(respond) })
+	defer release()
+	must(t, s.Start(t.Context(), func(context.Context, string) { <-respond }))
+	page := openPage(t, s.URLOf("acme")) // with the login in its address
+	page.click("button")
+	page.waitForText("#progress", "paragraph-1: RUNNING")
+
+	page.do(chromedp.Reload())
+	page.waitForText("#progress", "paragraph-1: RUNNING")
+	page.click("a")
+	page.waitForText("#list", "summarizeDocument")
+	page.run(`history.back()`)
+	page.waitForText("#progress", "paragraph-1: RUNNING")
+	release()
+	page.waitForText("#summary", "Sales rose.")
+
+	page.run(`document.querySelector('textarea').value = '\n'`)
+	page.click("button")
+	page.waitForText("#summary", "1 to 100")
+	if got := get[string](page, `document.querySelector('#progress').textContent + location.hash`); got != "" {
+		t.Errorf("the page still has %q; want only the error", got)
 	}
 }
 

@@ -77,6 +77,8 @@ func register(w sdkworker.Worker) {
 		w.RegisterActivityWithOptions(do, activity.RegisterOptions{Name: name})
 	}
 	w.RegisterWorkflow(order)
+	w.RegisterWorkflow(contract)
+	w.RegisterWorkflow(approval)
 	w.RegisterWorkflow(parentOfUnserved)
 	w.RegisterWorkflow(unserved)
 }

@@ -3,7 +3,6 @@ package notifier
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/bridge/reason"
@@ -16,8 +15,8 @@ import (
 type StatusSource interface {
 	// States returns one event for the newest run of a workflow id and one for each known task of
 	// it, or none if the workflow id is unknown. It sets RunID, WorkflowType, Started, RunCreated, TaskID,
-	// Call, ActivityID, ActivityType, Attempt, Status, Reason, NextAttempt, Final and Time; other fields are
-	// ignored. ctx has a deadline; AwaySince(ctx) reports whether Redis is unavailable. States must be safe for
+	// Call, Overlaps, ActivityID, ActivityType, Attempt, Try, Status, Reason, NextAttempt, Final and Time; other fields
+	// are ignored. ctx has a deadline; AwaySince(ctx) reports whether Redis is unavailable. States must be safe for
 	// concurrent use.
 	States(ctx context.Context, workflowID string) ([]Event, error)
 }
@@ -37,7 +36,10 @@ func AwaySince(ctx context.Context) time.Time {
 // OriginSource is the Event.Origin of events from a StatusSource.
 const OriginSource = "temporal"
 
-// WithStatusSource makes the subscription query source when the workflow has had no event for
+// WithStatusSource replaces the hub's default source. A nil source turns it off. The hub of Plugin.Subscriber queries
+// the plugin's Temporal client by default, and that of [NewSubscriber] has no default.
+//
+// The subscription queries source when the workflow has had no event for
 // [SubscriberOptions.StatusEvery], six times less often while events come, and during an outage of Redis.
 //
 // [Hub.Subscribe] also queries source once in the background, since the log may lack a run that has just started. A
@@ -50,10 +52,13 @@ const OriginSource = "temporal"
 // task that waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe
 // uses source.
 //
+// A hub makes at most 50 queries a second for new subscriptions, and 20 for the others. So with many subscriptions, the
+// queries for each become rarer.
+//
 // Subscriptions of a [Hub] to the same workflow id share the source that was given last. [Hub.Close]
 // waits for source, which must return when its context ends.
 func WithStatusSource(source StatusSource) SubscribeOption {
-	return func(s *subscribeSettings) { s.source = source }
+	return func(s *subscribeSettings) { s.source, s.choosesSource = source, true }
 }
 
 // WorkerSource is a [StatusSource] that also knows whether workers are polling. worker.NewStatusSource returns one.
@@ -65,39 +70,7 @@ type WorkerSource interface {
 	QueueWithoutWorker(ctx context.Context, workflowID string) (string, error)
 }
 
-// WatchWorkers queries source every 5 s for the value of [Run.QueueWithoutWorker], until ctx ends. The channel is never
-// closed, and gets nothing if source is nil or not a [WorkerSource].
-//
-// Programs do not need it: it is for the web UI and the CLI.
-func WatchWorkers(ctx context.Context, source StatusSource, workflowID string) <-chan string {
-	if _, ok := source.(WorkerSource); !ok {
-		return nil
-	}
-	workflowID = strings.Clone(workflowID) // the goroutine outlives this call
-	queues := make(chan string)
-	go func() {
-		again := time.NewTicker(watchWorkersEvery)
-		defer again.Stop()
-		for {
-			queue, _ := askForWorkers(ctx, source, workflowID) // "" if it fails
-			select {
-			case queues <- queue:
-			case <-ctx.Done():
-				return
-			}
-			select {
-			case <-again.C:
-			case <-ctx.Done():
-				return
-			}
-		}
-	}()
-	return queues
-}
-
 const (
-	// watchWorkersEvery is the time between two queries of WatchWorkers.
-	watchWorkersEvery = 5 * time.Second
 	// outageSourceEvery is the time between two queries for a workflow while Redis is unavailable.
 	outageSourceEvery = 2 * time.Second
 	// reportedWithin is how soon a worker is expected to publish a status after Temporal has started an attempt.
@@ -196,7 +169,7 @@ func reconcile(ev, published Event, inOutage bool) Event {
 	case published.waitsForTurn() && mayBeRequeued: // keep WAITING across requeues; the worker publishes RUNNING when the wait is over
 		ev.Status, ev.Reason, ev.Wait, ev.Time = published.Status, published.Reason, published.Wait, published.Time
 	case isUnreported && !inOutage && time.Since(ev.Time) < reportedWithin:
-		ev.Attempt, ev.Status, ev.Reason = published.Attempt, published.Status, published.Reason
+		ev.Attempt, ev.Try, ev.Status, ev.Reason = published.Attempt, published.Try, published.Status, published.Reason
 	case isUnreported && !inOutage: // Temporal may have sent the attempt in a poll response that was lost
 		ev.Reason = reason.Unknown + "Temporal has started an attempt that no worker has reported"
 	case published.Status.Failure() && scoreOf(&ev) == scoreOf(&published) && !ev.Final:

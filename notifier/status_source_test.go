@@ -67,7 +67,7 @@ func TestStatusSource_reports_changes_that_were_not_published(t *testing.T) {
 	wantNoEvent(t, s) // the log has the same or newer states
 
 	source.set(final("w", "", StatusFailed), final("w", "a", StatusTimedOut))
-	for _, want := range []string{" FAILED", "a TIMED_OUT"} {
+	for _, want := range []string{"a TIMED_OUT", " FAILED"} {
 		ev := nextOf(t, s)
 		if ev.TaskID+" "+string(ev.Status) != want || ev.Origin != OriginSource || ev.ID != 0 || ev.Previous != StatusRunning || !ev.Final {
 			t.Errorf("got %+v; want %q of the source", ev, want)
@@ -78,8 +78,8 @@ func TestStatusSource_reports_changes_that_were_not_published(t *testing.T) {
 
 	late := mustSubscribe(t, h, "w", WithStatusSource(source))
 	receive(t, late, 2) // the states in the log
-	if a, b := nextOf(t, late), nextOf(t, late); a.Status != StatusFailed || b.Status != StatusTimedOut {
-		t.Errorf("a later subscription: got %v and %v; want FAILED and TIMED_OUT", a.Status, b.Status)
+	if a, b := nextOf(t, late), nextOf(t, late); a.Status != StatusTimedOut || b.Status != StatusFailed {
+		t.Errorf("a later subscription: got %v and %v; want TIMED_OUT and FAILED", a.Status, b.Status)
 	}
 
 	mustPublish(t, p, final("w", "", StatusFailed)) // from the buffer of a publisher

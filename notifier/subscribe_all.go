@@ -241,7 +241,7 @@ func (a *All) join(id string, w *followed) error {
 	if w.at != (position{}) || w.wasPostponed {
 		s.begin = beginning{at: atPosition, from: w.at, hadLog: w.wasPostponed}
 	}
-	if err := a.hub.join(s, id, a.settings.source); err != nil {
+	if err := a.hub.join(s, id, a.settings); err != nil {
 		return err
 	}
 	select {

@@ -129,7 +129,7 @@ func TestSubscribeAll_delivers_an_end_from_the_status_source(t *testing.T) {
 	source := new(fakeSource)
 	source.set(final("w", "", StatusFailed), final("w", "a", StatusCanceled))
 	_, all, _ := followOne(t, WithStatusSource(source))
-	expect(t, receiveAll(t, all, 2), []string{"r FAILED", "r CANCELED"})
+	expect(t, receiveAll(t, all, 2), []string{"r CANCELED", "r FAILED"})
 }
 
 // The consumer is so slow that the workflow leaves the index before its events are taken.

@@ -16,13 +16,16 @@ type Task struct {
 	// Name is the task id. Without one, it is the activity's type, or else its id, or else "task N".
 	Name         string
 	ActivityType string
-	// State is the state of the task's last activity call.
+	// State is the state of the task's last activity call. If calls overlap, it is that of the first one that has failed
+	// for good. Without such a failure, the task is not done while any of them is open.
 	State
 	// Try is the number of the latest attempt of the last call. It is the number that the activity's code sees, so it
 	// does not count requeues. It is 0 before the first attempt.
 	Try int32
 
 	steps []step // in the order in which they happened, not in which they arrived
+	calls calls
+	last  *State // the state of the last call, if State is that of another; otherwise nil
 }
 
 // Times returns how long the task has run, and how long it was WAITING or PAUSED. Pass [Run.Until]. If the task's
@@ -58,6 +61,17 @@ type step struct {
 }
 
 func (t *Task) applyEvent(ev *Event) {
+	if t.last != nil {
+		t.State, t.last = *t.last, nil
+	}
+	t.calls.apply(ev, t.State)
+	t.applyToLastCall(ev)
+	if shown := t.calls.shown(t.State); shown.Event().Call != t.Event().Call {
+		t.State, t.last = shown, new(t.State)
+	}
+}
+
+func (t *Task) applyToLastCall(ev *Event) {
 	lastCall := t.Event().Call
 	if ev.Call > lastCall {
 		t.Try = 0
@@ -79,10 +93,10 @@ func (t *Task) applyEvent(ev *Event) {
 // abandon marks an unfinished task as CANCELED, because its workflow has ended. If the task's real result arrives
 // later, it replaces this status.
 func (t *Task) abandon() {
-	if !t.Status.Terminal() {
-		t.Status = StatusCanceled
-		t.Reason = "the workflow has ended"
-		t.Wait = nil
+	for _, state := range []*State{&t.State, t.last} {
+		if state != nil && !state.Status.Terminal() {
+			state.Status, state.Reason, state.Wait = StatusCanceled, reason.WorkflowEnded, nil
+		}
 	}
 }
 
@@ -112,13 +126,14 @@ func stepOf(ev *Event) step {
 		call:       ev.Call,
 		score:      scoreOf(ev),
 		attempt:    ev.Attempt,
+		try:        ev.Try,
 		status:     ev.Status,
 		reason:     ev.Reason,
 		time:       ev.Time,
 		final:      ev.Final,
 		fromSource: ev.Origin != "",
 	}
-	if !s.fromSource { // a status source has only Temporal's attempt number, which also counts requeues
+	if !s.fromSource { // a status source may have only Temporal's attempt number, which also counts requeues
 		s.try = cmp.Or(ev.Try, ev.Attempt)
 	}
 	return s
@@ -226,7 +241,7 @@ func (t *Task) Attempts() []Attempt {
 	}
 
 	if last := lastOf(attempts); last != nil && !last.Status.Terminal() {
-		last.Status = t.Status // CANCELED if the workflow has ended
+		last.Status = cmp.Or(t.last, &t.State).Status // CANCELED if the workflow has ended
 	}
 	return attempts
 }
@@ -303,8 +318,8 @@ func (t *Task) firstTry() int32 {
 	return 1
 }
 
-// fillTries sets the attempt number (step.try) of each step that lacks one. Steps that come from workflow code or from
-// a status source have none.
+// fillTries sets the attempt number (step.try) of each step that lacks one. Steps that come from workflow code have
+// none, and those from a status source have one only after a requeue.
 func fillTries(steps []step) {
 	var before step
 	for i := range steps {

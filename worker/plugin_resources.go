@@ -68,6 +68,10 @@ func (p *Plugin) Publisher(ctx context.Context) (*notifier.BackgroundPublisher, 
 }
 
 // Subscriber returns the plugin's subscriber. All its subscriptions share one connection.
+//
+// Its default status source is the plugin's Temporal client; see [notifier.WithStatusSource]. There is no default with
+// [Options.WorkflowID] or [Options.DisableStatusSource], or unless all clients with the plugin have one server address
+// and namespace.
 func (p *Plugin) Subscriber(ctx context.Context) (*notifier.Hub, error) {
 	return fromRuntime(ctx, p, func(rt *runtime) *notifier.Hub { return rt.hub })
 }

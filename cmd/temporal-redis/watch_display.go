@@ -6,6 +6,7 @@ import (
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/screen"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -16,7 +17,7 @@ type display interface {
 	Draw(events ...notifier.Event) error
 	SetWorkflows(all []*notifier.Summary)
 	Absent(workflowID, hint string) error
-	NoWorker(workflowID, queue string) error
+	Inspected(workflowID string, inspection view.Inspection) error
 	Refresh(outage notifier.Outage, temporalErr error) error
 	Finish() error
 }
@@ -37,7 +38,7 @@ func newJSONLines(s cli.Streams, o screen.Options) *jsonLines {
 // Draw implements display.
 func (j *jsonLines) Draw(events ...notifier.Event) error {
 	encoder := json.NewEncoder(cli.PlainJSON{To: j.out})
-	for _, ev := range events {
+	for _, ev := range j.WithEnds(events) {
 		if !j.Passes(ev) {
 			continue
 		}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/bridge/private"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -48,7 +50,7 @@ func (w *watchCommand) follow(ctx context.Context, hub *notifier.Hub, show displ
 	return w.showNews(ctx, next, hub.Outage, show, ends)
 }
 
-// showNews displays the events and the reports of missing workers from next, until the workflows have ended.
+// showNews displays the events and the inspections from next, until the workflows have ended.
 func (w *watchCommand) showNews(ctx context.Context, next news, outage func() notifier.Outage, show display, ends endings) (err error) {
 	refresh := time.NewTicker(refreshEvery)
 	defer refresh.Stop()
@@ -66,8 +68,8 @@ func (w *watchCommand) showNews(ctx context.Context, next news, outage func() no
 			err = show.Draw(burst...) // can block on a full pipe, so settleTime starts afterward
 			lastEvent = time.Now()
 			nextDraw = time.Now().Add(minRedrawInterval)
-		case report := <-next.workers:
-			err = show.NoWorker(report.workflowID, report.queue)
+		case report := <-next.inspections:
+			err = show.Inspected(report.workflowID, report.Inspection)
 		case <-absent:
 			err = w.showAbsent(show, ends)
 		case <-refresh.C:
@@ -84,19 +86,19 @@ func (w *watchCommand) showNews(ctx context.Context, next news, outage func() no
 	return err
 }
 
-// readPast reads the events that the subscriptions will leave out. The display needs them for times and earlier
-// attempts. With --after, those events are not shown, and only serve to find out whether the workflow has already
-// ended.
+// readPast reads the events that the subscriptions will leave out. The display needs them for times, earlier
+// attempts and open tasks. With --after, they also show whether the workflow has already ended.
 func (w *watchCommand) readPast(ctx context.Context, hub *notifier.Hub, show display, ends endings) {
 	const fromStart, noLimit = 0, 0
 	for _, id := range w.ids {
 		past, _ := hub.Read(ctx, id, fromStart, noLimit) // if Redis is unavailable, the later subscription reports it
-		if w.after == 0 {
-			show.Past(past...)
-			continue
+		if w.after > 0 {
+			past = slices.DeleteFunc(past, func(ev notifier.Event) bool { return ev.ID > w.after })
+			ends.note(past)
 		}
-		leftOut := slices.DeleteFunc(past, func(ev notifier.Event) bool { return ev.ID > w.after })
-		ends.note(leftOut)
+		if !show.IsTable() {
+			show.Past(past...)
+		}
 	}
 }
 
@@ -134,31 +136,33 @@ func receiveUntil(deadline time.Time, events <-chan notifier.Event) (received []
 
 // news has the channels that merge the subscriptions of all watched workflows, so that one goroutine can display them.
 type news struct {
-	events  chan notifier.Event
-	workers chan workerNews
-	failed  chan error // why a subscription has ended
+	events      chan notifier.Event
+	inspections chan inspection
+	failed      chan error // why a subscription has ended
 }
 
-// workerNews is a result of notifier.WatchWorkers. queue is a task queue of the workflow that no worker polls, or "".
-type workerNews struct{ workflowID, queue string }
+type inspection struct {
+	view.Inspection
+	workflowID string
+}
 
 // subscribe subscribes to the workflows until ctx ends.
 func (w *watchCommand) subscribe(ctx context.Context, hub *notifier.Hub, opts []notifier.SubscribeOption) (news, error) {
 	opts = append(opts, notifier.WithStatusSource(w.source.OrNone()))
-	n := news{events: make(chan notifier.Event, maxBurst), workers: make(chan workerNews), failed: make(chan error, len(w.ids))}
+	n := news{events: make(chan notifier.Event, maxBurst), inspections: make(chan inspection), failed: make(chan error, len(w.ids))}
+	inspector := view.NewInspector(w.source.OrNone(), private.Of(hub).Sources.IsThrottled)
 	for _, id := range w.ids {
 		sub, err := hub.Subscribe(ctx, id, opts...)
 		if err != nil {
 			return n, err
 		}
-		queues := notifier.WatchWorkers(ctx, w.source.OrNone(), id)
-		go n.forward(ctx, id, sub, queues)
+		go n.forward(ctx, id, sub, inspector.Watch(ctx, id))
 	}
 	return n, nil
 }
 
-// forward sends one workflow's events and reports of missing workers to the channels of n, until the subscription ends.
-func (n news) forward(ctx context.Context, workflowID string, sub *notifier.Subscription, queues <-chan string) {
+// forward sends one workflow's events and inspections to the channels of n, until the subscription ends.
+func (n news) forward(ctx context.Context, workflowID string, sub *notifier.Subscription, inspections <-chan view.Inspection) {
 	for {
 		select {
 		case ev, open := <-sub.Events():
@@ -169,8 +173,8 @@ func (n news) forward(ctx context.Context, workflowID string, sub *notifier.Subs
 				return
 			}
 			send(ctx, n.events, ev)
-		case queue := <-queues:
-			send(ctx, n.workers, workerNews{workflowID, queue})
+		case latest := <-inspections:
+			send(ctx, n.inspections, inspection{latest, workflowID})
 		}
 	}
 }

@@ -52,13 +52,15 @@ func TestWatch_prints_events_while_they_happen(t *testing.T) {
 		t.Errorf("got %+v; want the event of charge, with its id", ev)
 	}
 	p.publish("order", "r", ends(notifier.StatusSuccess))
-	if ev := w.out.next(t); ev.Status != notifier.StatusSuccess || !ev.Final {
-		t.Errorf("got %+v; want the final SUCCESS", ev)
+	for _, task := range []string{"charge", ""} { // the task had no final status yet
+		if ev := w.out.next(t); ev.TaskID != task || ev.Status != notifier.StatusSuccess || !ev.Final {
+			t.Errorf("got %+v; want the final SUCCESS of %q", ev, task)
+		}
 	}
 	w.wantExit(exitOK)
 	_, text, _ := runCLI(t, p.env(), "watch", "order", "--json", "--after", fmt.Sprint(ev.ID))
-	if strings.Count(text, "\n") != 1 || !strings.Contains(text, `"SUCCESS"`) {
-		t.Errorf("--after %d: got\n%swant only the last event", ev.ID, text)
+	if strings.Count(text, "\n") != 2 || strings.Count(text, `"final":true`) != 2 {
+		t.Errorf("--after %d: got\n%swant only the ends of the task and the workflow", ev.ID, text)
 	}
 }
 

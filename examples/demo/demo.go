@@ -11,12 +11,10 @@ import (
 	"slices"
 	"time"
 
-	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/examples/internal/runner"
 	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/internal/testinfra/procs"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
-	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -102,7 +100,7 @@ func (d *demo) plan() string {
 
 // follow starts the order and shows its events until it has ended.
 func (d *demo) follow(ctx context.Context, out io.Writer) (*seen, error) {
-	sub, err := d.Hub.Subscribe(ctx, d.order, notifier.WithStatusSource(temporalredis.NewStatusSource(d.Temporal, nil)))
+	sub, err := d.Hub.Subscribe(ctx, d.order)
 	if err != nil {
 		return nil, err
 	}

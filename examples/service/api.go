@@ -17,7 +17,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier/web"
 )
 
-//go:embed index.html watch.js
+//go:embed index.html
 var page embed.FS
 
 var prompt = temporalredis.Entry{ID: "prompt/summary", Value: "Summarize this paragraph in one sentence."}
@@ -39,9 +39,8 @@ func runAPI(ctx context.Context, c client.Client, plugin *temporalredis.Plugin) 
 		return err
 	}
 	live, err := web.NewHandler(hub, web.Options{
-		StatusSource: temporalredis.NewStatusSource(c, nil),
-		Authorize:    mayWatch,
-		Client:       tenantOf, // the default is the IP address, which all users share behind a proxy
+		Authorize: mayWatch,
+		Client:    tenantOf, // the default is the IP address, which all users share behind a proxy
 	})
 	if err != nil {
 		return err

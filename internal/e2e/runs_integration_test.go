@@ -79,15 +79,15 @@ func TestSubscriberGetsTheEndOfTheRunThatHasJustStarted(t *testing.T) {
 	s.startWorker(t, sdkworker.Options{}, registerChainOfRuns)
 	sameID := client.StartWorkflowOptions{ID: newID()}
 	first := s.startWith(ctx, t, sameID, chainOfRuns, 0, false)
-	original := s.expectEndOf(ctx, t, first, nil)
+	created := s.expectEndOf(ctx, t, first, nil).Event().RunCreated
 	s.expectEndOf(ctx, t, s.startWith(ctx, t, sameID, chainOfRuns, 0, true), nil)
 
 	reset := s.resetToStart(ctx, t, first)
 	s.expectEndOf(ctx, t, reset, worker.NewStatusSource(s.client, nil))
 	other := newSetup(t, redisURL)
 	s.untilEndIsLogged(ctx, t, reset)
-	if shown := other.expectEndOf(ctx, t, reset, nil); !shown.Started.Equal(original.Started) {
-		t.Errorf("the reset run counts from %v; want %v, where its history starts", shown.Started, original.Started)
+	if shown := other.expectEndOf(ctx, t, reset, nil); !shown.Started.Equal(created) {
+		t.Errorf("the reset run counts from %v; want %v, where its history starts", shown.Started, created)
 	}
 }
 

@@ -139,13 +139,12 @@ func TestStatusSourceReportsTasksWhoseEventsAreLost(t *testing.T) {
 				must(t, run.Get(ctx, nil)) // so that the source's first report has the end
 			}
 			events := subscribeWithSource(ctx, t, url, run.GetID())
+			ev := events.await(ctx, t, "second", want.Status)
 			if want.Final {
-				ev := events.await(ctx, t, theWorkflow, notifier.StatusSuccess)
-				if !ev.EndsWorkflow() {
-					t.Errorf("got %+v; want the end of the workflow", ev)
+				if end := events.await(ctx, t, theWorkflow, notifier.StatusSuccess); !end.EndsWorkflow() {
+					t.Errorf("got %+v; want the end of the workflow", end)
 				}
 			}
-			ev := events.await(ctx, t, "second", want.Status)
 			if ev.Reason != want.Reason || ev.Final != want.Final || ev.Attempt != want.Attempt {
 				t.Errorf("got %+v; want the reason, attempt and finality of %+v", ev, want)
 			}

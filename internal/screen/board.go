@@ -3,6 +3,7 @@ package screen
 import (
 	"slices"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -13,6 +14,7 @@ const maxWorkflows = 1000
 type board struct {
 	workflows []*notifier.Workflow // in the order in which they appeared
 	byID      map[string]*notifier.Workflow
+	feeds     map[string]*view.Feed // by workflow id
 }
 
 // workflow returns the workflow of an id, and adds it if it is new.
@@ -25,10 +27,12 @@ func (b *board) workflow(id string) *notifier.Workflow {
 	}
 	if b.byID == nil {
 		b.byID = make(map[string]*notifier.Workflow)
+		b.feeds = make(map[string]*view.Feed)
 	}
 	w := new(notifier.Workflow)
 	w.ID = id
 	b.byID[id] = w
+	b.feeds[id] = &view.Feed{KeepsAll: true}
 	b.workflows = append(b.workflows, w)
 	return w
 }
@@ -37,6 +41,7 @@ func (b *board) workflow(id string) *notifier.Workflow {
 func (b *board) forgetOne() {
 	at := max(slices.IndexFunc(b.workflows, (*notifier.Workflow).Ended), 0)
 	delete(b.byID, b.workflows[at].ID)
+	delete(b.feeds, b.workflows[at].ID)
 	b.workflows = slices.Delete(b.workflows, at, at+1)
 }
 

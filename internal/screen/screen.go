@@ -44,9 +44,10 @@ type Screen struct {
 
 	// What there is to show.
 	board          board
-	causes         view.Causes         // caches the causes of the errors on the board
-	all            []*notifier.Summary // see SetWorkflows
-	absent         string              // the note shown for a workflow that has no event yet
+	causes         view.Causes                // caches the causes of the errors on the board
+	all            []*notifier.Summary        // see SetWorkflows
+	inspections    map[string]view.Inspection // by workflow id
+	absent         string                     // the note shown for a workflow that has no event yet
 	outage         notifier.Outage
 	temporalNotice string // "" while Temporal responds
 
@@ -62,7 +63,7 @@ type Screen struct {
 // New returns a Screen that writes to out. It draws a table if out is a terminal that can move its
 // cursor, with colors unless NO_COLOR is set. Otherwise it writes lines.
 func New(out io.Writer, o Options) *Screen {
-	s := &Screen{options: o, out: out, causes: make(view.Causes)}
+	s := &Screen{options: o, out: out, causes: make(view.Causes), inspections: make(map[string]view.Inspection)}
 	f, ok := out.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) || os.Getenv("TERM") == "dumb" {
 		return s
@@ -83,18 +84,34 @@ func (s *Screen) IsTable() bool { return s.size != nil }
 
 // Past applies events without showing them. The screen needs past events for times and earlier attempts.
 func (s *Screen) Past(events ...notifier.Event) {
-	for _, ev := range events {
+	for _, ev := range s.WithEnds(events) {
 		s.board.workflow(ev.WorkflowID).Apply(ev)
 	}
+}
+
+// WithEnds adds a final status for each task that is open at the end of its workflow. A table needs none, because it is
+// drawn again.
+func (s *Screen) WithEnds(events []notifier.Event) (all []notifier.Event) {
+	if s.IsTable() {
+		return events
+	}
+	for _, ev := range events {
+		s.board.workflow(ev.WorkflowID)
+		all = append(all, s.board.feeds[ev.WorkflowID].Add(ev)...)
+	}
+	return all
 }
 
 // Draw shows events.
 func (s *Screen) Draw(events ...notifier.Event) error {
 	var lines strings.Builder
-	for _, ev := range events {
+	for _, ev := range s.WithEnds(events) {
 		w := s.board.workflow(ev.WorkflowID)
 		task, changed := w.Apply(ev)
 		if !s.IsTable() {
+			if ev.Snapshot && s.options.Many { // the first lines come workflow by workflow, and not in the order of time
+				s.printed = time.Time{}
+			}
 			lines.WriteString(s.lineFor(&ev, taskRow{workflow: w, task: task}, changed))
 		}
 	}
@@ -120,14 +137,21 @@ func (s *Screen) Absent(workflowID, hint string) error {
 	return s.write(s.workflowLine(w))
 }
 
-// NoWorker shows that a workflow waits for a task queue that no worker polls. An empty queue name removes that note.
-func (s *Screen) NoWorker(workflowID, queue string) error {
+// Inspected shows the details of a workflow, and that it waits for a task queue that no worker polls.
+func (s *Screen) Inspected(workflowID string, inspection view.Inspection) error {
 	w := s.board.byID[workflowID]
-	if w == nil || w.Status == "" || w.Ended() || w.QueueWithoutWorker == queue {
+	if w == nil || w.Status == "" || w.Ended() {
 		return nil
 	}
-	w.QueueWithoutWorker = queue
-	return s.write(s.noteObstacles())
+	before := s.inspections[workflowID].DetailsOf(w)
+	s.inspections[workflowID] = inspection
+	w.QueueWithoutWorker = inspection.QueueWithoutWorker
+
+	lines := s.noteObstacles()
+	if details := inspection.DetailsOf(w); details != "" && details != before && s.shows(w.Status) {
+		lines += s.line(string(w.Status), "workflow "+w.ID, details, time.Now())
+	}
+	return s.write(lines)
 }
 
 // noteObstacles returns a line for each workflow whose obstacle (see obstacleOf) has changed since the last call. No

@@ -30,6 +30,9 @@ func (s *Screen) taskTable(limit int, now time.Time) table {
 			next.status, next.note, next.waitsFor = view.TaskStatus(state), s.taskNote(r, now), view.WaitsFor(state)
 		default:
 			next.status, next.note = s.shownOf(r.workflow, now)
+			if details := s.inspections[r.workflow.ID].DetailsOf(r.workflow); details != "" {
+				next.note = strings.TrimPrefix(next.note+"; "+details, "; ")
+			}
 			above = r.workflow
 		}
 		switch {

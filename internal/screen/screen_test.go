@@ -119,7 +119,7 @@ func TestLines_tell_each_change_once(t *testing.T) {
 		at(3, "list", success), final(at(3.1, "list", success)), final(at(4, "", success)))
 	want := []string{
 		"RUNNING   workflow w", "RUNNING   list", "RUNNING   other", "RUNNING   list  go?[31m", "GAP       some events were lost",
-		"SUCCESS   list  go?[31m", "SUCCESS   workflow w",
+		"SUCCESS   list  go?[31m", "CANCELED  other  the workflow has ended", "SUCCESS   workflow w",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

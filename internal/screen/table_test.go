@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -54,7 +55,7 @@ func TestTable_indents_tasks_below_their_workflow(t *testing.T) {
 		of("order-1", at(0, "", running), waitsForOrder9),
 		of("order-2", at(0, "", running), at(0, "ask", running), because("too long", at(3, "ask", failed)), with(at(4, "ask", success), second)),
 	)...)
-	if err := s.NoWorker("order-2", "orders"); err != nil {
+	if err := s.Inspected("order-2", view.Inspection{QueueWithoutWorker: "orders"}); err != nil {
 		t.Fatal(err)
 	}
 	wantTable(t, s, 12*time.Second, `TASK      STATUS    TRY  WAITED     RAN

@@ -3,24 +3,28 @@
 //
 //	hub, err := plugin.Subscriber(ctx)
 //	handler, err := web.NewHandler(hub, web.Options{
-//		StatusSource: worker.NewStatusSource(c, nil), Namespace: "default", Limits: plugin.Limits,
+//		Namespace: "default", Limits: plugin.Limits,
 //		Authorize: mayWatch, // or web.AllowAll
 //	})
 //	mux.Handle("/live/", http.StripPrefix("/live", handler))
 //
 //	GET /                   the web UI
 //	GET /workflows          the newest 500 workflows that run, and the newest 500 that have ended
-//	GET /workflow?id=ID     the state of a workflow and its tasks, from their events in Redis alone
+//	GET /workflow?id=ID     the state of a workflow and its tasks, and its current details
 //	GET /events?id=ID       its events in real time (Server-Sent Events)
+//	GET /watch.js           a script with the function watch, which reads /events in a browser
 //	GET /rows               what the web UI shows, and then what changes (Server-Sent Events)
 //
 // Each message of /events is a [notifier.Event] as JSON. The stream begins with the current
 // states or, with from=start, with all events in the log. A browser that reconnects gets the events
 // after its last one. If the log does not hold them all any more, it gets an event of kind gap and the
-// current states first.
+// current states first. The parameter after has the same effect as the header Last-Event-ID.
 //
-// /rows takes the parameters of the web UI: workflow, search, status, limit, unfold and view. Its messages, named list
-// and workflow, have the parts that have changed, and null for those that are gone. Its format follows
+// Each open task gets a final status before the final event of its workflow. Without from=start, the stream also leaves
+// out late events and earlier runs, so that the last event of each task is its state.
+//
+// /rows takes the parameters of the web UI: workflow, search, status, limit, unfold and view. A search has at most
+// 1,024 bytes. Its messages, named list and workflow, have the parts that have changed, and null for those that are gone. Its format follows
 // the web UI and may change with it; the other formats only gain fields.
 //
 // /workflows/{id} and /workflows/{id}/events work too, but proxies that decode paths break them for ids with a slash.

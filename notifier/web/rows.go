@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -68,9 +69,9 @@ type listState struct {
 // workflowNews holds the channels on which the visitor's goroutine receives updates about the selected workflow. In the
 // zero value they are nil, and so never deliver anything.
 type workflowNews struct {
-	events   chan notifier.Event
-	problems chan string   // why there are no events
-	queues   <-chan string // a task queue that no worker polls, or ""; see notifier.WatchWorkers
+	events      chan notifier.Event
+	problems    chan string // why there are no events
+	inspections <-chan view.Inspection
 }
 
 // send sends a value, unless ctx ends first.

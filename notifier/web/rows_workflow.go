@@ -36,6 +36,8 @@ type headRow struct {
 	Tasks        int           `json:"tasks"`
 	MoreChildren int           `json:"more_children,omitempty"`
 	Incomplete   bool          `json:"incomplete,omitempty"`
+	// Details is what the workflow has set with SetCurrentDetails.
+	Details string `json:"details,omitempty"`
 	// Limit is set if Note mentions a limit or an account. It identifies that row in the view of limits.
 	Limit string `json:"limit,omitempty"`
 	// Problem explains why there are no events.

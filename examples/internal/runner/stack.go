@@ -120,7 +120,7 @@ func (s *Stack) connectRedis(ctx context.Context) (err error) {
 
 func (s *Stack) serveWebUI(ctx context.Context) error {
 	handler, err := web.NewHandler(s.Hub, web.Options{
-		StatusSource: temporalredis.NewStatusSource(s.Temporal, nil), Authorize: web.AllowAll, Preload: true,
+		Authorize: web.AllowAll, Preload: true,
 	})
 	if err != nil {
 		return err

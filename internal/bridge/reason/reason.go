@@ -21,6 +21,9 @@ const (
 // since the status source may query the wrong server.
 const NotFound = Unknown + "not found in Temporal (deleted, or in another cluster)"
 
+// WorkflowEnded is the reason of a task that counts as canceled because it was open at the end of its workflow.
+const WorkflowEnded = "the workflow has ended"
+
 // PreviousRunFailed starts the part of a note that has the error of a workflow's previous run.
 const PreviousRunFailed = "previous run failed"
 

@@ -28,6 +28,9 @@ type Conditions struct {
 // Task returns the state to show for a task.
 func (c Conditions) Task(state notifier.State) notifier.State {
 	if c.Outage.Away {
+		if state.Status == notifier.StatusPending && c.Limits != nil && c.Limits().limitedQueues[state.Event().TaskQueue] {
+			state.Status, state.Reason = notifier.StatusPaused, reason.Redis
+		}
 		return state.DuringOutage()
 	}
 	use := usage.Use{Since: state.Since}
@@ -46,7 +49,7 @@ func (c Conditions) Task(state notifier.State) notifier.State {
 // Workflow returns the summary to show for a workflow.
 func (c Conditions) Workflow(w *notifier.Summary) *notifier.Summary {
 	if c.Outage.Away {
-		return w.DuringOutage()
+		return c.duringOutage(w.DuringOutage())
 	}
 	blocker := c.Blocker(w)
 	if blocker.Limit == nil {
@@ -73,6 +76,26 @@ func (c Conditions) Workflow(w *notifier.Summary) *notifier.Summary {
 	}
 	shown.TaskState = behind(blocker.Limit, notifier.State{Since: blocker.first.Since})
 	return &shown
+}
+
+// duringOutage explains a task queue that nobody polls while Redis is unavailable. The workers of a queue limit get no
+// permits then, and so do not poll.
+func (c Conditions) duringOutage(w *notifier.Summary) *notifier.Summary {
+	isOfActivity := w.QueueWithoutWorker != "" && w.Task != "" && !w.Ended()
+	if !isOfActivity || c.Limits == nil {
+		return w
+	}
+	shown := *w
+	shown.QueueWithoutWorker = ""
+	shown.TaskState = notifier.State{Status: notifier.StatusPaused, Reason: reason.Redis, Since: w.TaskState.Since}
+	switch reading := c.Limits(); {
+	case reading.limitedQueues[w.QueueWithoutWorker]:
+		return &shown
+	case reading.limitedQueues == nil && (reading.Failed || reading.At.IsZero()): // it is unknown whether the queue has a limit
+		shown.TaskState.Reason = "Redis, or for a worker of the task queue " + w.QueueWithoutWorker
+		return &shown
+	}
+	return w
 }
 
 // Blocker is the limit for which most tasks of a workflow wait. The zero value is none.

@@ -35,13 +35,20 @@ type Reading struct {
 	Failed bool
 
 	byID map[limits.ID]*Limit
+	// limitedQueues has the task queues whose workers obeyed a limit at the last successful read. It outlasts that read,
+	// because an outage of Redis keeps those workers from polling. It is nil if no read has succeeded.
+	limitedQueues map[string]bool
 }
 
 // NewReading returns a Reading of the given limits, with At set to the current time.
 func NewReading(all []Limit) Reading {
 	r := Reading{At: time.Now(), Limits: all, byID: make(map[limits.ID]*Limit, len(all))}
+	r.limitedQueues = make(map[string]bool)
 	for i := range all {
 		r.byID[all[i].ID] = &all[i]
+		if all[i].Kind == limits.Queue && len(all[i].Workers) > 0 {
+			r.limitedQueues[all[i].Name] = true
+		}
 	}
 	return r
 }
@@ -78,7 +85,7 @@ func (r *LimitReader) peek() (last Reading, waitOver <-chan struct{}) {
 	defer r.mu.Unlock()
 	if overdue := time.Since(r.due); overdue >= 0 && !r.inFlight {
 		if overdue > expireAfter {
-			r.last = Reading{}
+			r.last = Reading{limitedQueues: r.last.limitedQueues}
 		}
 		wait, endWait := context.WithTimeout(context.Background(), firstReadWait)
 		r.inFlight, r.waitOver = true, wait
@@ -107,6 +114,9 @@ func (r *LimitReader) refresh() {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if reading.Failed {
+		reading.limitedQueues = r.last.limitedQueues
+	}
 	r.last, r.due, r.inFlight = reading, time.Now().Add(pause), false
 }
 

@@ -2,6 +2,8 @@ package history
 
 import (
 	"errors"
+	"strings"
+	"time"
 
 	enumspb "go.temporal.io/api/enums/v1"
 	historypb "go.temporal.io/api/history/v1"
@@ -27,6 +29,7 @@ func EndOf(ev *historypb.HistoryEvent) (end notifier.Event, next string) {
 		if failed.GetFailure().GetEncodedAttributes() != nil { // a gRPC codec may have decrypted them
 			end.Reason = TypeOf(failure)
 		}
+		end.Reason = ReasonOfFailedRun(end.Reason)
 		next = failed.GetNewExecutionRunId()
 	case enumspb.EVENT_TYPE_WORKFLOW_EXECUTION_TIMED_OUT:
 		end.Status, end.Reason = notifier.StatusTimedOut, "workflow time-out"
@@ -52,6 +55,27 @@ func ReasonOfTermination(why string) string {
 		return "terminated"
 	}
 	return excerpt.Line("terminated: "+why, maxReasonBytes)
+}
+
+// ReasonOfFailedRun returns Event.Reason for a run that has failed with an error of this text. Readers recognize a
+// termination by the first word of the reason, so an error that starts with that word gets a prefix.
+func ReasonOfFailedRun(text string) string {
+	if strings.HasPrefix(text, "terminated") {
+		return excerpt.Line("error: "+text, maxReasonBytes)
+	}
+	return text
+}
+
+// StartOf returns Event.Started for a run that was created at one time, and was due to start at another because of a
+// start delay, a cron schedule or a retry's backoff. It returns the zero time if the run was not due by until.
+func StartOf(created, due, until time.Time) time.Time {
+	switch {
+	case !due.After(created):
+		return created
+	case due.After(until):
+		return time.Time{}
+	}
+	return due
 }
 
 // ReasonOf returns the beginning of an error's text, on one line, for Event.Reason. Temporal's errors

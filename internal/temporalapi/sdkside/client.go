@@ -42,6 +42,19 @@ func (*firstOfActivities) InterceptActivity(ctx context.Context, next intercepto
 	return First.InterceptActivity(ctx, next)
 }
 
+// ClientFinder is a client interceptor that finds the client, which the SDK does not give to plugins. It has to be the
+// last interceptor, and intercepts nothing.
+type ClientFinder struct {
+	interceptor.ClientInterceptorBase
+	Client client.Client
+}
+
+// InterceptClient implements interceptor.ClientInterceptor.
+func (f *ClientFinder) InterceptClient(next interceptor.ClientOutboundInterceptor) interceptor.ClientOutboundInterceptor {
+	f.Client = unexported[client.Client](field(reflect.ValueOf(next), "client"))
+	return next
+}
+
 // DataConverterOf returns the data converter of a client.
 func DataConverterOf(c client.Client) converter.DataConverter {
 	return unexported[converter.DataConverter](field(reflect.ValueOf(c), "dataConverter"))

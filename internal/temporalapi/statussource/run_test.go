@@ -29,3 +29,14 @@ func TestRun_says_when_a_delayed_start_is_due(t *testing.T) {
 		}
 	}
 }
+
+func TestRun_starts_when_its_delay_is_over(t *testing.T) {
+	t.Parallel()
+	created := time.Now().Add(-time.Hour).UTC()
+	for delay, want := range map[time.Duration]time.Time{0: created, time.Minute: created.Add(time.Minute), 2 * time.Hour: {}} {
+		info := &workflowpb.WorkflowExecutionInfo{StartTime: timestamppb.New(created), ExecutionTime: timestamppb.New(created.Add(delay))}
+		if got := newRun(&description{WorkflowExecutionInfo: info}).state().Started; !got.Equal(want) {
+			t.Errorf("a delay of %v: got %v; want %v", delay, got, want)
+		}
+	}
+}

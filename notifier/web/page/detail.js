@@ -11,6 +11,7 @@ export function show(id, parts) {
   update($('name'), id);
   update($('message'), head.problem);
   update($('facts'), head.problem ? [] : facts(head));
+  update($('details'), head.details);
   update($('reason'), reason(head));
   const tasks = Array.from({ length: head.tasks }, (_, i) => parts.get(`task ${i}`));
   const children = [...parts].filter(([name]) => name.startsWith('child ')).map(([, child]) => child);

@@ -66,14 +66,30 @@ function banners(state) {
 
 const lostConnection = 'The connection to this page\'s server is lost. Reconnecting.';
 
+// A server that is frozen, or cut off, leaves its connections open. A working one sends something every 15 s.
+const maxSilence = 40_000;
+let silence = 0; // the timer
+
+function expectMessage() {
+  clearTimeout(silence);
+  silence = setTimeout(() => {
+    lost = lostConnection;
+    connect();
+    draw();
+  }, maxSilence);
+}
+
 /** Opens the stream for the page's address. What is known stays on the screen until the stream replaces it. */
 function connect() {
   stream?.close();
   stream = null;
+  clearTimeout(silence);
   if (document.hidden) return; // a browser has about six connections for all its tabs
   const request = 'rows' + address({});
   const mine = new EventSource(request);
   stream = mine;
+  expectMessage();
+  for (const name of ['alive', ...Object.keys(known)]) mine.addEventListener(name, expectMessage);
   let outdated = new Set(); // a new connection begins with all parts
   mine.onopen = () => {
     lost = '';
@@ -113,8 +129,8 @@ function take({ time, parts: changed }, parts) {
 
 /** Finds out why the server rejects a request, which an EventSource does not report. */
 async function refusal(request) {
-  try {
-    const response = await fetch(request, { redirect: 'manual' });
+  try { // the page's own URL may have a login, which fetch rejects
+    const response = await fetch(new URL(request, location.origin + location.pathname), { redirect: 'manual' });
     if (response.type === 'opaqueredirect' || response.status === 401) return 'You are no longer logged in. Reload the page.';
     if (response.status === 403) return 'You are not allowed to see this page. If your login has expired, reload it.';
     if (!response.ok) return (await response.json()).error;

@@ -9,7 +9,6 @@ import (
 
 	"go.temporal.io/sdk/temporal"
 
-	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/notifier"
 )
@@ -39,7 +38,7 @@ func play(ctx context.Context, s *stack, file string, tasks []task) (observation
 	if !w.screen.IsTable() {
 		fmt.Println(countsNote)
 	}
-	overview := s.Hub.Overview(ctx, notifier.OverviewOptions{StatusSource: temporalredis.NewStatusSource(s.Temporal, nil), OnEvent: w.note})
+	overview := s.Hub.Overview(ctx, notifier.OverviewOptions{OnEvent: w.note})
 	if err := overview.Wait(ctx); err != nil {
 		return observations{}, err
 	}

@@ -1,0 +1,196 @@
+package view
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// Feed prepares the events of one workflow id for a reader that has no notifier.Workflow, and takes the last event of each
+// task for its state. It gives each open task a final status before the final event of the workflow. It also leaves out
+// late events and those of earlier runs, and repeats the state of a task if an event of another call would hide it.
+//
+// The zero value is ready for use. It is not safe for concurrent use.
+type Feed struct {
+	// KeepsAll makes the feed only add the final statuses of tasks, for a reader that wants every event.
+	KeepsAll bool
+
+	runID    string           // the newest run
+	end      *notifier.Event  // its final event, or nil
+	subjects map[string]*told // by Event.TaskKey: the run and its calls, and the open calls of earlier runs
+	added    int              // counts the subjects, to order them
+	named    notifier.Workflow
+}
+
+// told is what the reader was told about a run or an activity call.
+type told struct {
+	state  notifier.Event // the current status
+	isOpen bool           // the last event that the reader got is not final
+	order  int
+}
+
+// Resume records the events that the reader has got from an earlier stream.
+func (f *Feed) Resume(past []notifier.Event) {
+	// A log marks events by what it knows now. If all are marked, the newer run began after the reader had left.
+	missedNewerRun := !slices.ContainsFunc(past, func(ev notifier.Event) bool { return ev.RunID != "" && !ev.EarlierRun })
+	for _, ev := range past {
+		ev.EarlierRun = ev.EarlierRun && !missedNewerRun
+		f.Add(ev)
+	}
+}
+
+// Add takes the next event, and returns the events for the reader. Those that it adds have no ID.
+func (f *Feed) Add(ev notifier.Event) []notifier.Event {
+	if f.subjects == nil {
+		f.subjects = make(map[string]*told)
+	}
+	isOfStatus := ev.Kind == notifier.KindStatus || ev.Kind == notifier.KindProgress && ev.Call > 0
+	switch {
+	case ev.EarlierRun:
+		return f.addOfEarlierRun(ev)
+	case !isOfStatus:
+		return []notifier.Event{ev}
+	case ev.RunID != "" && ev.RunID != f.runID:
+		f.beginRun(ev.RunID)
+	}
+
+	subject, isLate := f.record(ev)
+	hasOutlivedRun := f.end != nil && !ev.OfWorkflow() && !ev.Final && ev.RunID != ""
+	switch {
+	case f.KeepsAll:
+	case isLate:
+		return nil
+	case hasOutlivedRun:
+		return []notifier.Event{f.close(subject)}
+	}
+	subject.isOpen = !ev.Final
+
+	switch {
+	case ev.EndsWorkflow():
+		f.end = &ev
+		return append(f.closeAll(), ev)
+	case hasOutlivedRun:
+		return []notifier.Event{ev, f.close(subject)}
+	}
+	return append([]notifier.Event{ev}, f.hiddenBy(ev)...)
+}
+
+// addOfEarlierRun passes on the result of a task that the reader shows as open.
+func (f *Feed) addOfEarlierRun(ev notifier.Event) []notifier.Event {
+	subject := f.subjects[ev.TaskKey()]
+	endsOpenTask := subject != nil && subject.isOpen && ev.Final && !ev.OfWorkflow()
+	if endsOpenTask {
+		delete(f.subjects, ev.TaskKey())
+	}
+	if f.KeepsAll || endsOpenTask && !f.namesOfRun()[ev.TaskID] {
+		return []notifier.Event{ev}
+	}
+	return nil
+}
+
+// beginRun forgets the earlier runs, except for the open tasks that the reader still shows.
+func (f *Feed) beginRun(runID string) {
+	if f.runID != "" || f.end != nil {
+		replaced := f.namesOfRun()
+		maps.DeleteFunc(f.subjects, func(_ string, subject *told) bool {
+			return !subject.isOpen || subject.state.OfWorkflow() || f.isEarlier(subject) && replaced[subject.state.TaskID]
+		})
+	}
+	f.runID, f.end = runID, nil
+}
+
+// record updates the state of an event's subject, unless the event is late.
+func (f *Feed) record(ev notifier.Event) (subject *told, isLate bool) {
+	if ev.Kind == notifier.KindProgress {
+		ev.Status = notifier.StatusRunning
+	}
+	ev.Data = nil
+	subject, isKnown := f.subjects[ev.TaskKey()]
+	if !isKnown {
+		f.added++
+		subject = &told{order: f.added}
+		f.subjects[ev.TaskKey()] = subject
+	}
+	if isKnown && precedes(ev, subject.state) {
+		return subject, true
+	}
+	subject.state = ev
+	return subject, false
+}
+
+// precedes reports whether an event is older than a state. The tasks of a program's own events have no call number, and
+// may start again after their end.
+func precedes(ev, state notifier.Event) bool {
+	if ev.Call > 0 || ev.OfWorkflow() && ev.RunID != "" {
+		return !ev.Supersedes(state)
+	}
+	return ev.Status == notifier.StatusPending && ev.Attempt == 0 && state.Status != notifier.StatusPending && !state.Final
+}
+
+// hiddenBy returns the state of a named task if ev, which is about another of its calls, would replace it for the reader.
+func (f *Feed) hiddenBy(ev notifier.Event) []notifier.Event {
+	if f.KeepsAll || ev.Call == 0 || ev.TaskID == ev.ActivityType {
+		return nil
+	}
+	ev.Data = nil
+	task, _ := f.named.Apply(ev)
+	state := task.Event()
+	if state.Call == ev.Call || state.Status == ev.Status {
+		return nil
+	}
+	state.ID, state.Snapshot = 0, true
+	return []notifier.Event{state}
+}
+
+// closeAll returns a final status for each task that the reader shows as open, in the order in which they appeared.
+func (f *Feed) closeAll() (ends []notifier.Event) {
+	replaced := f.namesOfRun()
+	for _, subject := range slices.SortedFunc(maps.Values(f.subjects), func(a, b *told) int { return cmp.Compare(a.order, b.order) }) {
+		if !subject.isOpen || subject.state.OfWorkflow() || f.isEarlier(subject) && replaced[subject.state.TaskID] {
+			continue
+		}
+		end := f.close(subject)
+		ends = append(ends, end)
+		if !end.EarlierRun {
+			ends = append(ends, f.hiddenBy(end)...)
+		}
+	}
+	return ends
+}
+
+// close returns the final status of a task whose workflow has ended.
+func (f *Feed) close(subject *told) notifier.Event {
+	last := subject.state
+	end := notifier.Event{
+		Kind: notifier.KindStatus, WorkflowID: last.WorkflowID, RunID: last.RunID, TaskID: last.TaskID, Call: last.Call,
+		ActivityID: last.ActivityID, ActivityType: last.ActivityType, Status: last.Status, Reason: last.Reason, Previous: last.Status,
+		Final: true, EarlierRun: f.isEarlier(subject), Time: f.end.Time,
+	}
+	switch {
+	case last.Status.Terminal():
+	case end.EarlierRun: // the task may well have succeeded, and an outage may have delayed its result
+		end.Status, end.Reason = Unknown, ""
+	default:
+		end.Status, end.Reason = notifier.StatusCanceled, reason.WorkflowEnded
+	}
+	subject.state, subject.isOpen = end, false
+	return end
+}
+
+func (f *Feed) isEarlier(subject *told) bool {
+	return subject.state.RunID != "" && subject.state.RunID != f.runID
+}
+
+// namesOfRun returns the task names of the newest run. For the reader, they replace those of earlier runs.
+func (f *Feed) namesOfRun() map[string]bool {
+	names := make(map[string]bool)
+	for _, subject := range f.subjects {
+		if !f.isEarlier(subject) {
+			names[subject.state.TaskID] = true
+		}
+	}
+	return names
+}
