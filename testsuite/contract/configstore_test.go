@@ -110,7 +110,7 @@ func TestConfigStore_rejects_stores_with_a_fault(t *testing.T) {
 		"keeps each digest's content while many write the same id":      func(s Store) Store { return losesOverwritten{s} },
 		"writes nothing when an entry is invalid":                       func(s Store) Store { return writesHalf{s} },
 		"expires each content after its TTL":                            func(s Store) Store { return ignoresTTL{s} },
-		"deletes all versions by id and one version by digest":       func(s Store) Store { return ignoresDigest{s} },
+		"deletes all versions by id and one version by digest":          func(s Store) Store { return ignoresDigest{s} },
 	} {
 		t.Run(caseName, func(t *testing.T) {
 			t.Parallel()

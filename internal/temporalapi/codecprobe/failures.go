@@ -57,11 +57,12 @@ func (f *Failures) MayBeChanged() bool {
 	if f.areChanged.Load() {
 		return true
 	}
-	for chain := range f.unknown.Range {
+	for key := range f.unknown.Range {
+		chain, _ := key.(*Chain)
 		if !f.isProbing.Swap(true) {
 			go func() {
 				defer f.isProbing.Store(false)
-				f.probe(chain.(*Chain))
+				f.probe(chain)
 			}()
 		}
 		return true

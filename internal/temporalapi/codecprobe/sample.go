@@ -19,7 +19,7 @@ import (
 // sample returns 512 letters without repetitions. Compressors that only replace repetitions, such as Snappy and LZ4,
 // leave it as it is.
 func sample() string {
-	random := rand.New(rand.NewPCG(1, 1)) //nolint:gosec // it has to be the same in each process
+	random := rand.New(rand.NewPCG(1, 1))
 	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 	text := make([]byte, 512)
 	for i := range text {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestwithoutQueries_removes_every_query_and_keeps_the_cause(t *testing.T) {
+func TestWithoutQueries_removes_every_query_and_keeps_the_cause(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ text, want string }{
 		{`dial wss://h/v1?key=S failed`, `dial wss://h/v1?… failed`},
@@ -33,7 +33,7 @@ func TestwithoutQueries_removes_every_query_and_keeps_the_cause(t *testing.T) {
 	}
 }
 
-func TestwithoutQueries_stops_after_more_text_than_an_event_has(t *testing.T) {
+func TestWithoutQueries_stops_after_more_text_than_an_event_has(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("a", maxSearched)
 	if got := withoutQueries(long + " https://h?S failed"); !strings.HasSuffix(got, "https://h… [cut]") {
