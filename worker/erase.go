@@ -73,6 +73,7 @@ func (p *Plugin) Erase(ctx context.Context, prefix string, o EraseOptions) (Eras
 	flushing, cancel := context.WithTimeout(ctx, p.options.FlushTimeout)
 	defer cancel()
 	_ = rt.publisher.Flush(flushing)
+	p.flushUses(flushing, rt)
 
 	hubs := &hubsByPrefix{plugin: p, rt: rt}
 	defer hubs.close()

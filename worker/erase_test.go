@@ -19,6 +19,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/mini"
+	"github.com/compozy/temporal-redis/internal/uses"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -192,8 +193,9 @@ func TestErase_finds_events_under_other_ids_and_channel_prefixes(t *testing.T) {
 func TestErase_takes_a_workflow_without_events_for_open_if_a_run_has_a_record(t *testing.T) {
 	t.Parallel()
 	f := newTenants(t, unchanged)
-	f.save("acme/config", "acme/never-started", 1)
-	_, err := f.redis.ZAdd("temporal-redis:default:uses:acme%2Fwaiting", 1, "run "+runID(1))
+	key := f.save("acme/config", "acme/never-started", 1)
+	// A read is recorded in the background, so Erase has to flush it.
+	_, err := f.store.Get(uses.NewContext(t.Context(), uses.Run{Workflow: "acme/waiting", ID: runID(1)}), key)
 	testinfra.Must(t, err)
 	if report, _ := f.plugin.Erase(t.Context(), "acme/", worker.EraseOptions{}); !slices.Equal(report.Open, []string{"acme/waiting"}) {
 		t.Errorf("got %+v; want a refusal because of acme/waiting", report)
