@@ -13,6 +13,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
+	"github.com/compozy/temporal-redis/redisstate/internal/jsonvalue"
 )
 
 // Codec turns values into JSON and back. It must be safe for concurrent use and must marshal to
@@ -30,8 +31,8 @@ type Codec interface {
 // round-trip are encoded with protojson.
 type stdCodec struct{}
 
-func (stdCodec) Marshal(v any) ([]byte, error)      { return canonicaljson.Marshal(v) }
-func (stdCodec) Unmarshal(data []byte, v any) error { return canonicaljson.Unmarshal(data, v) }
+func (stdCodec) Marshal(v any) ([]byte, error)      { return jsonvalue.Marshal(v) }
+func (stdCodec) Unmarshal(data []byte, v any) error { return jsonvalue.Unmarshal(data, v) }
 
 // noLimit is the limit of a value that is not saved.
 const noLimit = math.MaxInt
@@ -55,7 +56,7 @@ func encodeValue(codec Codec, v any, limit int) ([]byte, error) {
 	of := canonicaljson.Of
 	if _, trusted := codec.(stdCodec); trusted {
 		of = canonicaljson.OfMarshaled
-		if canonicaljson.MinSize(v, limit) > limit {
+		if jsonvalue.MinSize(v, limit) > limit {
 			return nil, tooLarge(fmt.Sprint("over ", limit), limit)
 		}
 	}
@@ -99,10 +100,10 @@ func tooLarge(size string, limit int) error {
 func marshal(codec Codec, v any) ([]byte, error) {
 	text, err := codec.Marshal(v)
 	if err != nil {
-		reason := cmp.Or(canonicaljson.Rejected(v, err), fmt.Sprintf("%T cannot be marshaled to JSON", v))
+		reason := cmp.Or(jsonvalue.Rejected(v, err), fmt.Sprintf("%T cannot be marshaled to JSON", v))
 		return nil, codecError(reason, err)
 	}
-	if lost := canonicaljson.Lost(v, text); lost != "" {
+	if lost := jsonvalue.Lost(v, text); lost != "" {
 		return nil, fmt.Errorf("%w: %s", ErrInvalidValue, lost)
 	}
 	return text, nil
@@ -113,7 +114,7 @@ func marshal(codec Codec, v any) ([]byte, error) {
 // problem.
 func checkReadable(codec Codec, v any, text []byte) error {
 	t := withoutPointers(reflect.TypeOf(v))
-	if canonicaljson.ReadsBack(t) {
+	if jsonvalue.ReadsBack(t) {
 		return nil
 	}
 	cause := codec.Unmarshal(text, reflect.New(t).Interface())

@@ -22,7 +22,7 @@ func Of(text []byte) ([]byte, error) {
 	}
 	compact := bytes.NewBuffer(make([]byte, 0, len(text)))
 	err := json.Compact(compact, text)
-	if isTooDeep(err) {
+	if IsTooDeep(err) {
 		return nil, errTooDeep
 	}
 	if err != nil {
@@ -31,7 +31,7 @@ func Of(text []byte) ([]byte, error) {
 	return rewrite(compact.Bytes())
 }
 
-// OfMarshaled returns the canonical form of a text from Marshal. Unlike Of, it skips the check that this is JSON
+// OfMarshaled returns the canonical form of a text from jsonvalue.Marshal. Unlike Of, it skips the check that this is JSON
 // without white space.
 func OfMarshaled(text []byte) ([]byte, error) {
 	if !utf8.Valid(text) { // a MarshalJSON method may return any bytes in a string
@@ -41,10 +41,11 @@ func OfMarshaled(text []byte) ([]byte, error) {
 }
 
 const (
-	// maxDepth is the deepest nesting that encoding/json decodes. It can encode deeper values, but they could not be
+	// MaxDepth is the deepest nesting that encoding/json decodes. It can encode deeper values, but they could not be
 	// read back.
-	maxDepth = 10_000
-	tooDeep  = "is nested more than 10,000 levels deep; flatten it"
+	MaxDepth = 10_000
+	// TooDeep ends a sentence about a value that exceeds MaxDepth.
+	TooDeep = "is nested more than 10,000 levels deep; flatten it"
 	// maxSortedInPlace is the size in bytes of the largest object whose members are sorted immediately. The members of
 	// larger objects are moved once, at the end. Otherwise 4 MB inside 9,000 objects would be copied 9,000 times.
 	maxSortedInPlace = 2 << 10
@@ -52,12 +53,12 @@ const (
 
 var (
 	errNotUTF8 = errors.New("it is not valid UTF-8")
-	errTooDeep = errors.New("it " + tooDeep)
+	errTooDeep = errors.New("it " + TooDeep)
 )
 
-// isTooDeep reports whether encoding/json has rejected a text because of maxDepth. It matches the message, because
+// IsTooDeep reports whether encoding/json has rejected a text because of MaxDepth. It matches the message, because
 // encoding/json exports no error for that case.
-func isTooDeep(err error) bool {
+func IsTooDeep(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "exceeded max depth")
 }
 
@@ -106,9 +107,9 @@ func (w *writer) value() error {
 	return nil
 }
 
-// nested moves an object or an array from in to out. It fails beyond maxDepth.
+// nested moves an object or an array from in to out. It fails beyond MaxDepth.
 func (w *writer) nested() error {
-	if w.depth == maxDepth {
+	if w.depth == MaxDepth {
 		return errTooDeep
 	}
 	w.depth++

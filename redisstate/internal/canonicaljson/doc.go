@@ -1,4 +1,3 @@
-// Package canonicaljson converts JSON documents to a canonical form, so that equal documents have
-// equal digests. It also decodes JSON without losing numeric precision, and detects strings that
-// encoding/json would change.
+// Package canonicaljson writes JSON documents in a canonical form, so that equal documents have equal digests. It
+// works on text alone. Package jsonvalue turns Go values into that text.
 package canonicaljson

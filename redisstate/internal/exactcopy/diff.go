@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
+	"github.com/compozy/temporal-redis/redisstate/internal/jsonvalue"
 )
 
 // DifferenceError reports a difference that no [Patch] repairs.
@@ -206,7 +206,7 @@ func isNumber(v reflect.Value) bool {
 // saysEqual reports whether two addressable values have a type that marshals itself, and are equal according to its
 // method Equal or Cmp.
 func saysEqual(a, b reflect.Value) bool {
-	if !canonicaljson.MarshalsItself(a.Type()) {
+	if !jsonvalue.MarshalsItself(a.Type()) {
 		return false
 	}
 	// The names are constants, because the linker keeps all methods of a program that looks one up by a variable.
@@ -227,7 +227,7 @@ func returns(method, argument reflect.Value, want any) bool {
 // messageOf returns the protobuf message that an addressable struct is, or nil.
 func messageOf(v reflect.Value) proto.Message {
 	if m, isMessage := reflect.TypeAssert[proto.Message](v.Addr()); isMessage {
-		return canonicaljson.MessageOf(m)
+		return jsonvalue.MessageOf(m)
 	}
 	return nil
 }

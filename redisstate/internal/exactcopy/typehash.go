@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
+	"github.com/compozy/temporal-redis/redisstate/internal/jsonvalue"
 )
 
 // formatVersion is part of each hash, so that releases with different formats of a [Patch] share no values.
@@ -44,7 +44,7 @@ func (d *description) addType(t reflect.Type) {
 		return
 	}
 	d.add(t.Kind())
-	if canonicaljson.MarshalsItself(t) {
+	if jsonvalue.MarshalsItself(t) {
 		d.add(t.Name())
 	}
 	switch t.Kind() {

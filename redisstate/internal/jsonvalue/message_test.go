@@ -1,4 +1,4 @@
-package canonicaljson
+package jsonvalue
 
 import (
 	"encoding/json"
@@ -15,6 +15,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
 )
 
 func TestMessages_are_read_as_they_were_written(t *testing.T) {
@@ -37,7 +39,7 @@ func TestMessages_are_read_as_they_were_written(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		canonical, err := OfMarshaled(text)
+		canonical, err := canonicaljson.OfMarshaled(text)
 		if err != nil {
 			t.Fatal(err)
 		}

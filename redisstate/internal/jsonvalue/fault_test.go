@@ -1,4 +1,4 @@
-package canonicaljson
+package jsonvalue
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package canonicaljson
+package jsonvalue
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/compozy/temporal-redis/internal/excerpt"
+	"github.com/compozy/temporal-redis/redisstate/internal/canonicaljson"
 )
 
 // Rejected explains why v cannot be marshaled: the path, Go type and remedy for the first part that
@@ -21,8 +22,8 @@ func Rejected(v any, cause error) string {
 	if f := check(rejection).firstFault(value, maxRejectedDepth); f != nil {
 		return f.String()
 	}
-	if isTooDeep(cause) { // a type that marshals itself has added the excess depth
-		return "the value " + tooDeep
+	if canonicaljson.IsTooDeep(cause) { // a type that marshals itself has added the excess depth
+		return "the value " + canonicaljson.TooDeep
 	}
 	return check(invalidText).firstFault(value, maxRejectedDepth).String() // unlike encoding/json, protojson rejects invalid UTF-8
 }
@@ -51,9 +52,9 @@ func Lost(v any, output []byte) string {
 const (
 	// maxRejectedDepth bounds the search in cyclic values.
 	maxRejectedDepth = 1000
-	// maxLostDepth is deep enough to search the whole of a value with maxDepth levels, each of which may be a struct
+	// maxLostDepth is deep enough to search the whole of a value with canonicaljson.MaxDepth levels, each of which may be a struct
 	// behind an interface and a pointer.
-	maxLostDepth = 4 * maxDepth
+	maxLostDepth = 4 * canonicaljson.MaxDepth
 	// maxPath is the length in bytes to which a path in an error message is cut.
 	maxPath = 200
 )
@@ -179,8 +180,8 @@ func rejection(v reflect.Value) string {
 	}
 	if MarshalsItself(v.Type()) && v.CanInterface() {
 		_, err := json.Marshal(v.Interface())
-		if isTooDeep(err) {
-			return tooDeep
+		if canonicaljson.IsTooDeep(err) {
+			return canonicaljson.TooDeep
 		}
 		if err != nil {
 			return "failed to marshal itself; use another value"
