@@ -404,14 +404,13 @@ func TestAPluginOnlyOnTheWorkerKeepsWorkflowsAndSchedulesBehindACodec(t *testing
 func TestOpenWorkflowsKeepTheirLargePayloads(t *testing.T) {
 	t.Parallel()
 	ctx, namespace := testContext(t), newID()
-	s := newSetup(t, redistest.Shared(t).URL(), withExternalPayloads, inNamespace(namespace), func(o *worker.Options) { o.Redis.TTL = 4 * time.Second })
+	s := newSetup(t, redistest.Shared(t).URL(), withExternalPayloads, inNamespace(namespace), func(o *worker.Options) { o.Events.Retention = 4 * time.Second })
 	k := observe(t, s, namespace)
 	s.serveWaiting(t, sdkworker.Options{})
 	large := func(letter string) string { return strings.Repeat(letter, 20_000) }
 	s.startWaiting(ctx, t, client.StartWorkflowOptions{}, waiting{Step: "large result"})
 	backlog := &setup{client: s.client, queue: newID()}
 	backlog.startWaiting(ctx, t, client.StartWorkflowOptions{}, waiting{Large: large("a")})
-	s.schedule(ctx, t, waiting{}, waiting{Large: large("s")})
 
 	// The starter of this one stands for a schedule, or an earlier run: it records no use for the workflow.
 	starter := dialSetup(t, client.Options{ExternalStorage: s.plugin.ExternalStorage()})
@@ -423,10 +422,23 @@ func TestOpenWorkflowsKeepTheirLargePayloads(t *testing.T) {
 	(&setup{client: s.client, queue: starter.queue}).serveWaiting(t, sdkworker.Options{})
 
 	var names []string
-	testinfra.Eventually(t, "four payloads are stored", func() bool {
+	testinfra.Eventually(t, "three payloads are stored", func() bool {
 		names = k.redis.Keys(ctx, namespace+":payloads:config:*").Val()
-		return len(names) == 4
+		return len(names) == 3
 	}, func() string { return fmt.Sprint(names) })
+	k.wantKept(t, names...)
+}
+
+func TestSchedulesKeepTheirLargePayloads(t *testing.T) {
+	t.Parallel()
+	ctx, namespace := testContext(t), newID()
+	s := newSetup(t, redistest.Shared(t).URL(), withExternalPayloads, inNamespace(namespace), func(o *worker.Options) { o.Redis.TTL = 4 * time.Second })
+	s.schedule(ctx, t, waiting{}, waiting{Large: strings.Repeat("s", 20_000)})
+	k := observe(t, s, namespace)
+	names := k.redis.Keys(ctx, namespace+":payloads:config:*").Val()
+	if len(names) != 1 {
+		t.Fatalf("got the payloads %v; want one", names)
+	}
 	k.wantKept(t, names...)
 }
 

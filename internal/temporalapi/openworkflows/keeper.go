@@ -79,10 +79,19 @@ func (k *Keeper) Stop() {
 	k.Recorder.Stop()
 }
 
-// Wait waits for the goroutines of a stopped Keeper. Closing the Redis client cancels their commands.
+// Wait waits for the goroutines of a stopped Keeper, but at most a second, because a codec or Redis client of the program's
+// may hang.
 func (k *Keeper) Wait() {
-	k.Recorder.Wait()
-	k.sweeping.Wait()
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		k.Recorder.Wait()
+		k.sweeping.Wait()
+	}()
+	select {
+	case <-done:
+	case <-time.After(time.Second):
+	}
 }
 
 // RunOf converts the SDK's type.

@@ -313,3 +313,11 @@ func TestMetric_grows_in_a_worker_without_a_connection(t *testing.T) {
 		return interval == 0.25 && age > 2*interval
 	})
 }
+
+func TestWait_gives_up_on_a_sweep_that_hangs(t *testing.T) {
+	t.Parallel()
+	p := newFleet(t, redistest.Shared(t).Client(t)).start(nil)
+	p.sweeping.Go(func() { <-t.Context().Done() })
+	p.Stop()
+	p.Wait()
+}
