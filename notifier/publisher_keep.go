@@ -15,7 +15,11 @@ import (
 // logs exist.
 func (l *eventLog) keep(ctx context.Context, workflowIDs []string) (exists []bool, _ error) {
 	found := make([]*redis.IntCmd, len(workflowIDs))
-	var ends *redis.FloatSliceCmd
+	args := []any{"zmscore", l.space.Ended()}
+	for _, id := range workflowIDs {
+		args = append(args, id)
+	}
+	ends := redis.NewFloatSliceCmd(ctx, args...)
 	errExtend := pipeline.Send(ctx, l.client.Pipelined, func(p redis.Pipeliner) {
 		for i, id := range workflowIDs {
 			k := l.space.Events(id)
@@ -24,7 +28,7 @@ func (l *eventLog) keep(ctx context.Context, workflowIDs []string) (exists []boo
 			}
 			found[i] = p.Exists(ctx, k.Seq)
 		}
-		ends = p.ZMScore(ctx, l.space.Ended(), workflowIDs...)
+		pipeline.QueueOptional(ctx, p, ends)
 	})
 
 	// List the workflows behind new ones, because readers take the newest.

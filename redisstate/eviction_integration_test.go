@@ -108,6 +108,10 @@ func TestCache_stores_no_state_that_would_make_Redis_evict(t *testing.T) {
 	if evicted := evictedKeys(t, control); evicted != "0" {
 		t.Errorf("Redis has evicted %s keys", evicted)
 	}
+	save := savingConfigs(t, server.Client(t))
+	for i := range 10 { // the states have left room
+		must(t, save(fmt.Sprint(i)))
+	}
 }
 
 func TestWrites_are_rejected_unless_another_program_uses_Redis_as_a_cache(t *testing.T) {

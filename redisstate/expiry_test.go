@@ -137,3 +137,26 @@ func TestSnapshot_extends_the_counters_and_gauges_once_a_day(t *testing.T) {
 		}
 	}
 }
+
+func TestSource_replaces_a_previous_version_that_is_not_encrypted(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	plain := newStore(t, newClient(t, server), Options{})
+	old := save(t, plain, Entry{ID: "a", Value: 1})[0]
+	save(t, plain, Entry{ID: "a", Value: 2})
+	loads := 0
+	store := newStore(t, newClient(t, server), Options{
+		Keys: ringWithIDs(t, "k1"), RequireEncryption: true, NearCacheBytes: noNearCache,
+		Source: SourceFunc(func(context.Context, Key) (Entry, error) {
+			loads++
+			return Entry{Value: 1}, nil
+		}),
+	})
+	for range 2 {
+		_, err := store.Get(t.Context(), old.Key())
+		must(t, err)
+	}
+	if loads != 1 {
+		t.Errorf("got %d loads; want 1", loads)
+	}
+}

@@ -29,7 +29,7 @@ func (s *Store) SetMetadata(ctx context.Context, name string, data []byte, ttl t
 
 // AddMetadata saves data like SetMetadata, but only if the name does not exist yet, and reports
 // whether it did. It may report false for data that it has just saved, if a connection broke and
-// the client retried the command.
+// the client retried the command. Unlike SetMetadata, it does not keep the data while the caller's workflow is open.
 func (s *Store) AddMetadata(ctx context.Context, name string, data []byte, ttl time.Duration) (added bool, err error) {
 	return s.writeMetadata(ctx, opAddMetadata, name, data, ttl, "nx")
 }
@@ -49,7 +49,9 @@ func (s *Store) writeMetadata(ctx context.Context, op operation, name string, da
 	values := []memory.Write{{Key: s.space.Metadata(name), Bytes: len(raw)}}
 	err := s.store(ctx, op, s.client.Pipelined, values, func(p redis.Pipeliner) {
 		reply = p.Do(ctx, set...)
-		s.uses.queueKey(ctx, p, s.space.Metadata(name), ttl)
+		if op == opSetMetadata { // AddMetadata sets markers, which are meant to expire, and may belong to another caller
+			s.uses.queueKey(ctx, p, s.space.Metadata(name), ttl)
+		}
 	})
 	if err != nil {
 		return false, err

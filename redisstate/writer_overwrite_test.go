@@ -211,7 +211,9 @@ func TestSet_ends_although_another_writer_overtakes_it_each_time(t *testing.T) {
 	other := newStore(t, newClient(t, server), Options{NearCacheBytes: noNearCache})
 	var refs []Ref
 	client := newClient(t, server)
-	watchPipelines(client, func(number int, _ []redis.Cmder) { refs = append(refs, save(t, other, Entry{ID: "a", Value: number})...) })
+	watchPipelines(client, func(number int, _ []redis.Cmder) {
+		refs = append(refs, save(t, other, Entry{ID: "a", Value: number})...)
+	})
 	own := save(t, newStore(t, client, quiet()), Entry{ID: "a", Value: "own"})
 	for _, ref := range append(refs, own...) {
 		must(t, errorOf(other.Get(t.Context(), ref.Key())))

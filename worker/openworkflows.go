@@ -68,11 +68,12 @@ func (p *Plugin) notePayloadUse(run uses.Run, key string) {
 	}
 }
 
-// flushUses writes what the last workflows have used, unless Redis is unavailable.
+// flushUses writes what the last workflows have used, unless Redis is unavailable. A stop ignores the error, because a
+// replay records the uses again.
 func (p *Plugin) flushUses(ctx context.Context, rt *runtime) {
 	ctx, cancel := context.WithTimeout(ctx, p.options.FlushTimeout)
 	defer cancel()
 	if rt.conns.configs.Health().Available() {
-		_ = rt.keeper.Flush(ctx) // a replay records the uses again
+		_ = rt.keeper.Flush(ctx)
 	}
 }

@@ -32,6 +32,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+	"github.com/compozy/temporal-redis/internal/uses"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -370,6 +371,14 @@ func TestANearlyExpiredConfigLastsUntilTheFirstSweep(t *testing.T) {
 		if !k.isExtended(name) {
 			t.Errorf("%s was not extended", name)
 		}
+	}
+
+	marking := uses.NewContext(ctx, uses.Run{Workflow: "marking"})
+	store, err := s.plugin.Store(ctx)
+	must(t, err)
+	must(t, onlyError(store.AddMetadata(marking, "once a day", nil, 0)))
+	if k.redis.Exists(ctx, k.Uses("marking")).Val() != 0 {
+		t.Error("an open workflow would keep a marker from expiring")
 	}
 }
 

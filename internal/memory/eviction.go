@@ -47,6 +47,8 @@ func NewEvictionGuard(client redis.UniversalClient, space keys.Space, fallbackLi
 type Write struct {
 	Key   string
 	Bytes int
+	// IsOptional marks a value that only saves work. It is rejected earlier, so that such values leave room for the others.
+	IsOptional bool
 }
 
 // Admit returns an error of the class Unavailable if a master has no room for its share of the writes.
@@ -75,13 +77,14 @@ func IsStillFull(ctx context.Context, err error) bool {
 }
 
 func (g *EvictionGuard) fits(ctx context.Context, writes []Write) bool {
+	isOptional := writes[0].IsOptional
 	cluster, isCluster := g.client.(*redis.ClusterClient)
 	if !isCluster {
 		var bytes int64
 		for _, w := range writes {
 			bytes += int64(w.Bytes)
 		}
-		return g.master("").admit(ctx, g.client, bytes)
+		return g.master("").admit(ctx, g.client, bytes, isOptional)
 	}
 	bytes := make(map[*redis.Client]int64)
 	for _, w := range writes {
@@ -92,7 +95,7 @@ func (g *EvictionGuard) fits(ctx context.Context, writes []Write) bool {
 		bytes[master] += int64(w.Bytes)
 	}
 	for master, share := range bytes {
-		if !g.master(master.Options().Addr).admit(ctx, master, share) {
+		if !g.master(master.Options().Addr).admit(ctx, master, share, isOptional) {
 			return false
 		}
 	}
@@ -120,7 +123,7 @@ type guardedMaster struct {
 	neighbors neighbors
 }
 
-func (m *guardedMaster) admit(ctx context.Context, client redis.UniversalClient, bytes int64) bool {
+func (m *guardedMaster) admit(ctx context.Context, client redis.UniversalClient, bytes int64, isOptional bool) bool {
 	select {
 	case m.turn <- struct{}{}:
 		defer func() { <-m.turn }()
@@ -131,7 +134,11 @@ func (m *guardedMaster) admit(ctx context.Context, client redis.UniversalClient,
 		m.read(ctx, client)
 	}
 	// While Redis stores a value, it also has a copy in the buffer of the connection.
-	isFull := m.evicts() && m.admitted+2*bytes > m.room()
+	needed := m.admitted + 2*bytes
+	if isOptional {
+		needed += m.usage.Bytes(RejectFrom - DeleteFrom)
+	}
+	isFull := m.evicts() && needed > m.room()
 	if isFull && !m.hasFailed && !m.neighbors.isCache(ctx, client, m.guard.space, m.usage, bytes) {
 		return false
 	}
@@ -150,8 +157,10 @@ func (m *guardedMaster) room() int64 {
 
 func (m *guardedMaster) isOutdated(bytes int64) bool {
 	switch age := time.Since(m.readAt); {
-	case m.hasFailed, m.evicts() && m.neighbors.wasCache:
+	case m.hasFailed:
 		return age >= maxAgeWithRoom
+	case m.evicts() && m.neighbors.wasCache && m.usage.Share() >= DeleteFrom:
+		return age >= maxSampleAge
 	case m.usage == Usage{}:
 		return age >= maxAgeWithoutInfo
 	case !m.evicts():

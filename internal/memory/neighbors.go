@@ -20,7 +20,7 @@ const minCacheShare, minCacheShareAtLimit = 0.8, 0.25
 
 const (
 	sampledKeys  = 500
-	maxSampleAge = 10 * time.Second
+	maxSampleAge = time.Minute
 	// maxShareBetweenSamples is the share of the limit that a process writes to a cache before it takes a new sample.
 	maxShareBetweenSamples = 0.05
 )

@@ -6,11 +6,13 @@ local record, now, ttl, run, since = KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[4]
 if redis.call('EXISTS', record) == 0 then
 	return {}
 end
-if not redis.call('ZMSCORE', record, 'reset ' .. run)[1] then
-	redis.call('ZREMRANGEBYSCORE', record, '-inf', '(' .. since)
-end
-redis.call('ZADD', record, now, 'swept')
+redis.call('ZADD', record, '-' .. now, 'swept')
 if redis.call('PTTL', record) < tonumber(ttl) then
 	redis.call('PEXPIRE', record, ttl)
 end
-return redis.call('ZRANGEBYSCORE', record, '-inf', '+inf')
+if redis.call('ZREM', record, 'reset ' .. run) == 1 then
+	redis.call('ZADD', record, now, 'reset ' .. run)
+else
+	redis.call('ZREMRANGEBYSCORE', record, 0, '(' .. since)
+end
+return redis.call('ZRANGEBYSCORE', record, 0, '+inf')

@@ -178,27 +178,20 @@ func (r *Recorder) write(ctx context.Context, endedBy time.Time) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	changes, ended, hasDropped := r.take(endedBy)
-	if hasDropped {
-		r.warn("too many uses wait for Redis")
-	}
-	for len(changes) > 0 {
-		part := changes[:min(len(changes), maxPerCommand)]
-		changes = changes[len(part):]
-		failed, err := r.writePart(ctx, part)
+	for left := r.countUnsent(); left > 0; left -= maxPerCommand {
+		failed, err := r.writePart(ctx, r.takeChanges())
 		if err == nil {
 			continue
 		}
 		if ctx.Err() != nil || rediserr.MayBeTransient(err) {
-			changes = append(changes, failed...)
+			r.putBack(failed)
 		}
 		if ctx.Err() == nil && !errors.Is(err, rediserr.ErrUnavailable) { // the health monitor reports outages
 			r.warn(err.Error())
 		}
-		r.putBack(changes)
 		return err
 	}
-	for part := range slices.Chunk(ended, maxPerCommand) {
+	for part := range slices.Chunk(r.takeEnded(endedBy), maxPerCommand) {
 		if r.delete(ctx, part) != nil {
 			break // the records expire instead
 		}
@@ -206,21 +199,41 @@ func (r *Recorder) write(ctx context.Context, endedBy time.Time) error {
 	return nil
 }
 
-// take removes the changes from the queue, in random order, and the runs that have ended by the given time.
-func (r *Recorder) take(endedBy time.Time) (changes []change, ended []Run, hasDropped bool) {
+// countUnsent returns the length of the queue, and warns if a change has not fit into it.
+func (r *Recorder) countUnsent() int {
+	r.mu.Lock()
+	n, hasDropped := len(r.unsent), r.hasDropped
+	r.hasDropped = false
+	r.mu.Unlock()
+	if hasDropped {
+		r.warn("too many uses wait for Redis")
+	}
+	return n
+}
+
+// takeChanges removes the changes for one round trip from the queue. It takes no more, because workflow code waits for mu.
+func (r *Recorder) takeChanges() (changes []change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for c := range r.unsent {
+		if len(changes) == maxPerCommand {
+			return changes
+		}
 		changes = append(changes, c)
+		delete(r.unsent, c)
 	}
-	if len(changes) > 0 {
-		r.unsent = make(map[change]struct{})
-	}
+	r.unsent = make(map[change]struct{}) // a map does not shrink
+	return changes
+}
+
+// takeEnded removes the runs that have ended by the given time from their queue.
+func (r *Recorder) takeEnded(endedBy time.Time) (ended []Run) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for len(r.ended) > 0 && !r.ended[0].at.After(endedBy) {
 		ended, r.ended = append(ended, r.ended[0].run), r.ended[1:]
 	}
-	hasDropped, r.hasDropped = r.hasDropped, false
-	return changes, ended, hasDropped
+	return ended
 }
 
 func (r *Recorder) putBack(changes []change) {
@@ -249,7 +262,8 @@ func (r *Recorder) writePart(ctx context.Context, changes []change) (failed []ch
 	replies := make(map[Run]*redis.Cmd, len(members))
 	errAdd := r.send(ctx, func(p redis.Pipeliner) {
 		for run, added := range members {
-			replies[run] = r.queueMembers(ctx, p, run, added)
+			replies[run] = r.addCommand(ctx, run, added)
+			_ = p.Process(ctx, replies[run]) // a pipeline only queues it
 		}
 	})
 	errExtend := r.extend(ctx, unread)

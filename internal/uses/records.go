@@ -3,6 +3,7 @@ package uses
 import (
 	"context"
 	_ "embed" // for the Lua scripts
+	"regexp"
 	"slices"
 	"time"
 
@@ -13,15 +14,23 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// The scripts are sent with EVAL, because they are short, and a pipeline could not retry an EVALSHA.
+// The scripts are sent with EVAL, because they are short, and a pipeline could not retry an EVALSHA. They call only the
+// commands that configs need anyway.
 var (
 	//go:embed add.lua
-	addScript string
+	addSource string
 	//go:embed keep.lua
-	keepScript string
+	keepSource string
 	//go:embed delete.lua
-	deleteScript string
+	deleteSource string
+
+	addScript, keepScript, deleteScript = compact(addSource), compact(keepSource), compact(deleteSource)
 )
+
+// compact removes the comments and the indentation of a script.
+func compact(script string) string {
+	return regexp.MustCompile(`(?m)^\t*(--.*\n)?`).ReplaceAllString(script, "")
+}
 
 // maxPerCommand keeps commands below 4,000 arguments, which ElastiCache Serverless rejects.
 const maxPerCommand = 1000
@@ -33,20 +42,23 @@ type Records struct {
 	TTL    time.Duration // of a record, and the default TTL of configs
 }
 
-// QueueAdd queues the commands that record uses, so that they share a round trip with the writes of the values.
+// QueueAdd queues the commands that record uses, so that they share a round trip with the writes of the values. If Redis
+// denies these commands, the writes still succeed. It denies the sweeps too then, which the alert shows.
 func (r Records) QueueAdd(ctx context.Context, p redis.Pipeliner, run Run, uses ...Use) {
 	members := make([]any, len(uses))
 	for i, u := range uses {
 		members[i] = u.member()
 	}
 	for part := range slices.Chunk(members, maxPerCommand) {
-		r.queueMembers(ctx, p, run, part)
+		batch.QueueOptional(ctx, p, r.addCommand(ctx, run, part))
 	}
 }
 
-func (r Records) queueMembers(ctx context.Context, p redis.Pipeliner, run Run, members []any) *redis.Cmd {
-	args := append([]any{time.Now().UnixMilli(), r.TTL.Milliseconds(), "run " + run.ID}, members...)
-	return p.Eval(ctx, addScript, []string{r.Space.Uses(run.Workflow)}, args...)
+func (r Records) addCommand(ctx context.Context, run Run, members []any) *redis.Cmd {
+	args := []any{"eval", addScript, 1, r.Space.Uses(run.Workflow), time.Now().UnixMilli(), r.TTL.Milliseconds(), "run " + run.ID}
+	cmd := redis.NewCmd(ctx, append(args, members...)...)
+	cmd.SetFirstKeyPos(3)
+	return cmd
 }
 
 // OpenRun is a run that Temporal has listed as open.

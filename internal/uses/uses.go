@@ -7,7 +7,7 @@
 //	<TTL in ms> <Redis key>  metadata or a large payload, scored by its last use
 //	run <run id>             this run has written to the record; the id is empty if the writer did not know the run
 //	reset <run id>           this run was reset, so it also needs what was used before its start
-//	swept                    scored by the last sweep that found the workflow open
+//	swept                    scored by minus the time of the last sweep that found the workflow open
 package uses
 
 import (

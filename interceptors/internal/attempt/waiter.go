@@ -15,6 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/activitytask"
+	"github.com/compozy/temporal-redis/internal/uses"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -308,6 +309,7 @@ func (w *waiter) loadConfig(ctx context.Context) error {
 		return w.policyError(errNoRef)
 	}
 	ctx = context.WithValue(ctx, configctx.SourceTimeout{}, w.functionTimeout(ctx))
+	ctx = uses.NewContext(ctx, uses.Run{}) // the workflow has recorded this use, once for all its activities
 	config, err := w.res.Store.Get(ctx, w.header.Ref.Key())
 	if rediserr.IsUnknownReply(err) { // an unrecognized reply does not prove the config invalid, so let Temporal retry
 		return err

@@ -17,8 +17,9 @@ import (
 // receiver is open. It also reports them in a replay, because the first report may have been lost with its process. Nothing
 // here affects the workflow's commands.
 type runRefs struct {
-	keeper *openworkflows.Keeper // nil without Redis, as in a replayer
-	info   *workflow.Info
+	keeper      *openworkflows.Keeper // nil without Redis, as in a replayer
+	info        *workflow.Info
+	isReplaying func() bool
 
 	given    []redisstate.Ref // the references in the run's arguments
 	last     redisstate.Ref   // the config of the last activity that had one
@@ -43,7 +44,13 @@ func (r *runRefs) find(values ...any) []redisstate.Ref {
 
 //workflowcheck:ignore
 func (r *runRefs) keepFor(run workflow.Execution, refs ...redisstate.Ref) {
-	r.keeper.KeepRefs(openworkflows.RunOf(run), refs...)
+	switch {
+	case r.keeper == nil, len(refs) == 0:
+	case r.isReplaying():
+		r.keeper.RecordRefs(openworkflows.RunOf(run), refs...)
+	default:
+		r.keeper.KeepRefs(openworkflows.RunOf(run), refs...)
+	}
 }
 
 // received reports the references in values that the run has received.

@@ -36,7 +36,17 @@ func Send(ctx context.Context, send Sender, queue func(redis.Pipeliner)) error {
 	return nil
 }
 
+// QueueOptional queues a command whose denial does not fail Send. The error stays on the command.
+func QueueOptional(ctx context.Context, p redis.Pipeliner, cmd redis.Cmder) {
+	_ = p.Process(ctx, optional{cmd}) // a pipeline only queues it
+}
+
+type optional struct{ redis.Cmder }
+
 func concernsOnlyItsKey(cmd redis.Cmder) bool {
+	if _, isOptional := cmd.(optional); isOptional && rediserr.ReasonOf(cmd.Err()) == rediserr.ReasonDenied {
+		return true
+	}
 	if errors.Is(cmd.Err(), redis.Nil) {
 		return true
 	}

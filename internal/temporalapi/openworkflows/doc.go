@@ -32,7 +32,7 @@
 //   - A run has neither saved nor read an id, or last did so in an earlier run, over one TTL before its own start.
 //   - A reference has not reached WithConfig or an activity's read yet, and came through SideEffect, Nexus, the large
 //     arguments of a schedule, or a signal that a client without the plugin has sent through a codec.
-//   - A large payload has completed an activity by its task token, which does not name the workflow.
+//   - Only a store without the plugin, or release 1.0, has handled a config, and the run has no reference to it.
 //
 // # Files
 //

@@ -107,6 +107,15 @@ func (k *Keeper) KeepRefs(run uses.Run, refs ...redisstate.Ref) {
 	}
 }
 
+// RecordRefs is KeepRefs for a replay. It extends nothing, because a query replays closed runs too.
+func (k *Keeper) RecordRefs(run uses.Run, refs ...redisstate.Ref) {
+	for _, ref := range refs {
+		if u := uses.Config(ref.ID, string(ref.Digest)); !k.options.FixedTTL && u.IsValid() {
+			k.Used(run, u)
+		}
+	}
+}
+
 // maxPerTrip bounds the keys that one round trip extends.
 const maxPerTrip = 1000
 

@@ -22,7 +22,8 @@ const (
 // wantsRelisting claims the task queues of this process, and reports whether any claim is still open.
 func (k *Keeper) wantsRelisting(ctx context.Context, t turn) bool {
 	queues := k.options.Queues()
-	if len(queues) == 0 {
+	unserved := &redis.ZRangeBy{Min: "0", Max: "(2", Count: 1}
+	if len(queues) == 0 || len(k.Client.ZRangeByScore(ctx, t.keys.Queues, unserved).Val()) == 0 {
 		return false
 	}
 	var open *redis.StringSliceCmd

@@ -248,6 +248,9 @@ func TestSweep_continues_after_a_damaged_record_and_a_panic_of_the_program(t *te
 	if p.hasSwept() {
 		t.Error("a sweep with an error counts as complete")
 	}
+	if pause := f.redis.PTTL(t.Context(), p.turn.keys.Turn).Val(); pause < 30*time.Minute {
+		t.Errorf("another process may repeat the sweep in %v", pause)
+	}
 }
 
 func TestSweep_relists_the_runs_of_the_task_queues_that_have_the_plugin(t *testing.T) {
@@ -294,6 +297,27 @@ func TestSweep_keeps_events_and_their_place_in_the_list(t *testing.T) {
 		if left := f.redis.PTTL(t.Context(), key).Val(); left < 24*time.Hour {
 			t.Errorf("%s has %v left", key, left)
 		}
+	}
+}
+
+// The rule is that of saver in docs/acl.md, with the commands that a worker needs in any case.
+func TestSweep_and_saves_need_no_further_commands(t *testing.T) {
+	t.Parallel()
+	const rules = "on >secret ~* &* -@all +ping +get +getrange +set +pexpire +pttl +exists +del +zadd +zrem +zrangebyscore +zremrangebyscore +multi +exec"
+	server := redistest.Start(t, redistest.WithUser("worker", strings.Fields(rules+" +expire")...))
+	client := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "worker", Password: "secret"})
+	t.Cleanup(func() { _ = client.Close() })
+	f := newFleet(t, client)
+	p := f.start(nil)
+	p.open("without scripts", 1)
+
+	must(t, server.ControlClient(t).ACLSetUser(t.Context(), "worker", "+eval").Err())
+	runs := p.open("a", 1)
+	f.temporal.SetRuns(runs, nil)
+	p.sweep()
+	p.wantKept(true, runs...)
+	if !p.hasSwept() {
+		t.Errorf("the sweep is not complete: %s", p.log.String())
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.temporal.io/api/workflowservice/v1"
+	"google.golang.org/grpc/codes"
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
@@ -61,7 +62,10 @@ type turns struct {
 	scopes map[scope]*scopeState
 }
 
-type scopeState struct{ sweptAt, failedAt time.Time }
+type scopeState struct {
+	sweptAt, failedAt time.Time
+	isKnown           bool // sweptAt is from Redis
+}
 
 // run checks all scopes regularly, until ctx is done.
 func (ts *turns) run(ctx context.Context) {
@@ -101,11 +105,14 @@ func (ts *turns) keysOf(s scope) keys.Sweep {
 // check sweeps if it is this process's turn. It logs no errors of its own commands: the health monitor reports outages, and
 // the metric shows a sweep that is overdue.
 func (ts *turns) check(ctx context.Context, t turn, state *scopeState) {
+	if t.isWanted == nil && state.isKnown && time.Since(state.sweptAt) < t.interval {
+		return
+	}
 	age, err := ts.age(ctx, t)
 	if err != nil {
 		return
 	}
-	state.sweptAt = time.Now().Add(-age)
+	state.sweptAt, state.isKnown = time.Now().Add(-age), true
 	isWanted := t.isWanted != nil && t.isWanted(ctx, t)
 	isDue := age >= t.interval || isWanted
 	if !isDue || time.Since(state.failedAt) < t.retryAfter() {
@@ -128,8 +135,11 @@ func (ts *turns) check(ctx context.Context, t turn, state *scopeState) {
 	case err == nil:
 		state.sweptAt = started
 	case ctx.Err() == nil:
-		// A sweep may fail only for some keys. The fleet must not repeat it without a pause.
-		rest = max(rest, min(4*elapsed, t.retryAfter()))
+		// Another process may have better credentials. Any other error may last, and concern only one key, so the whole
+		// fleet pauses.
+		if code := codeOf(err); code != codes.PermissionDenied && code != codes.Unauthenticated {
+			rest = t.retryAfter()
+		}
 		state.failedAt = time.Now()
 		ts.keeper.options.Logger.Warn("the configs, sessions and events of waiting workflows may expire, because they could not be extended; "+
 			"the plugin has to list workflows, and to list and describe schedules (docs/configs.md#when-configs-expire)",

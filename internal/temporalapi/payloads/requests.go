@@ -51,7 +51,7 @@ func (i *taskInterceptor) intercept(
 
 // noteTask notes a workflow task that has arrived. task may be nil or empty.
 func (i *taskInterceptor) noteTask(namespace string, task *workflowservice.PollWorkflowTaskQueueResponse) {
-	i.reportInput(task)
+	i.reportHistory(task)
 	open := openTask{
 		workflow: workflowKey{namespace, task.GetWorkflowExecution().GetWorkflowId()},
 		hasQuery: task.GetQuery() != nil || len(task.GetQueries()) > 0,

@@ -2,9 +2,9 @@ package payloads
 
 import (
 	"context"
-	"slices"
 
 	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/proxy"
 	sdkpb "go.temporal.io/api/sdk/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/converter"
@@ -47,17 +47,20 @@ func (d *Driver) reportStored(ctx context.Context, call converter.StorageDriverS
 	}
 }
 
-// reportInput reports the arguments of a task's run. They were stored for another run if this one is a retry, or was
-// started by a cron expression or a schedule.
-func (i *taskInterceptor) reportInput(task *workflowservice.PollWorkflowTaskQueueResponse) {
-	events := task.GetHistory().GetEvents()
-	if len(events) == 0 {
+// reportHistory reports the payloads in the events of a workflow task. They may have been stored for an earlier run or a
+// schedule, by an earlier release, or by a process that has died before it recorded their use.
+func (i *taskInterceptor) reportHistory(task *workflowservice.PollWorkflowTaskQueueResponse) {
+	if task.GetHistory() == nil {
 		return
 	}
-	run, started := task.GetWorkflowExecution(), events[0].GetWorkflowExecutionStartedEventAttributes()
-	for _, payload := range slices.Concat(started.GetInput().GetPayloads(), started.GetLastCompletionResult().GetPayloads()) {
-		if key := KeyOf(payload); key != "" {
-			i.options.OnUse(uses.Run{Workflow: run.GetWorkflowId(), ID: run.GetRunId()}, key)
+	run := uses.Run{Workflow: task.GetWorkflowExecution().GetWorkflowId(), ID: task.GetWorkflowExecution().GetRunId()}
+	report := func(_ *proxy.VisitPayloadsContext, all []*commonpb.Payload) ([]*commonpb.Payload, error) {
+		for _, payload := range all {
+			if key := KeyOf(payload); key != "" {
+				i.options.OnUse(run, key)
+			}
 		}
+		return all, nil
 	}
+	_ = proxy.VisitPayloads(context.Background(), task.GetHistory(), proxy.VisitPayloadsOptions{Visitor: report, SkipSearchAttributes: true})
 }

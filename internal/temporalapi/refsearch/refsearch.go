@@ -7,7 +7,6 @@
 package refsearch
 
 import (
-	"bytes"
 	"encoding/json"
 	"reflect"
 
@@ -100,10 +99,7 @@ func (s *search) encoded(v reflect.Value) bool {
 	default:
 		return false
 	}
-	var decoded any
-	if bytes.Contains(text, []byte(`"`+envelope.SumPrefix)) && json.Unmarshal(text, &decoded) == nil {
-		s.value(reflect.ValueOf(decoded), 0)
-	}
+	s.json(text)
 	return true
 }
 
@@ -112,14 +108,19 @@ var _ interface{ Payload() *commonpb.Payload } = converter.RawValue{}
 // candidates are the strings of one struct or map that may be parts of a reference.
 type candidates struct{ ids, digests []string }
 
+func (c *candidates) add(name, text string) {
+	if envelope.ValidSum(text) {
+		c.digests = append(c.digests, text)
+	} else if isNameOfID(name) && keys.Check("id", text) == nil {
+		c.ids = append(c.ids, text)
+	}
+}
+
 func (s *search) member(found *candidates, name string, v reflect.Value, depth int) {
-	switch text := textOf(v); {
-	case text == "":
+	if text := textOf(v); text != "" {
+		found.add(name, text)
+	} else {
 		s.value(v, depth+1)
-	case envelope.ValidSum(text):
-		found.digests = append(found.digests, text)
-	case isNameOfID(name) && keys.Check("id", text) == nil:
-		found.ids = append(found.ids, text)
 	}
 }
 

@@ -98,3 +98,16 @@ func TestPlan_skips_the_types_that_cannot_have_a_reference(t *testing.T) {
 		}
 	}
 }
+
+func TestIn_decodes_only_the_references_of_a_large_JSON_text(t *testing.T) { // not parallel, because it counts allocations
+	odd := redisstate.Ref{ID: `a "{b}": [\`, Digest: ref.Digest}
+	rows := slices.Repeat([]any{map[string]any{"id": "row", "text": `"}`, "tags": []string{string(ref.Digest)}}}, 5000)
+	text, _ := json.MarshalIndent(map[string]any{"id": odd.ID, "nested": rows, "other": 1, "sum": odd.Digest}, "", " ")
+	var got []redisstate.Ref
+	if allocations := testing.AllocsPerRun(1, func() { got = In(json.RawMessage(text)) }); allocations > 100 || !slices.Equal(got, []redisstate.Ref{odd}) {
+		t.Errorf("got %v with %v allocations; want %v with few", got, allocations, odd)
+	}
+	for end := range 200 {
+		In(json.RawMessage(text[len(text)-end:]), json.RawMessage(text[len(text)-200:len(text)-end])) // must not hang
+	}
+}
