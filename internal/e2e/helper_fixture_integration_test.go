@@ -295,7 +295,7 @@ func (s *setup) watch(ctx context.Context, t *testing.T, workflowID string) (col
 	t.Helper()
 	hub, err := s.plugin.Subscriber(ctx)
 	must(t, err)
-	sub, err := hub.Subscribe(ctx, workflowID, notifier.FromStart())
+	sub, err := hub.Subscribe(ctx, workflowID, notifier.FromStart(), notifier.WithStatusSource(nil))
 	must(t, err)
 	t.Cleanup(sub.Close)
 	return func() (events []notifier.Event) {

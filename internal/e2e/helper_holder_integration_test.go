@@ -82,7 +82,7 @@ func (s *setup) untilWaitsFor(ctx context.Context, t *testing.T, run client.Work
 	t.Helper()
 	hub, err := s.plugin.Subscriber(ctx)
 	must(t, err)
-	sub, err := hub.Subscribe(ctx, run.GetID(), notifier.FromStart())
+	sub, err := hub.Subscribe(ctx, run.GetID(), notifier.FromStart(), notifier.WithStatusSource(nil))
 	must(t, err)
 	defer sub.Close()
 	for ev := range sub.Events() {

@@ -143,7 +143,7 @@ func (f *flood) publish(ctx context.Context, publisher *notifier.BackgroundPubli
 		id := fmt.Sprint("order-", n)
 		isWatched := n%101 == 0
 		if isWatched {
-			subscription, err := f.hub.Subscribe(ctx, id, notifier.After("", 0))
+			subscription, err := f.hub.Subscribe(ctx, id, notifier.After("", 0), notifier.WithStatusSource(nil))
 			if err != nil {
 				return err
 			}

@@ -118,7 +118,7 @@ func runAndWatch(ctx context.Context, s *setup, workflow string, args ...any) er
 		return err
 	}
 	id := newID()
-	subscription, err := hub.Subscribe(ctx, id, notifier.FromStart())
+	subscription, err := hub.Subscribe(ctx, id, notifier.FromStart(), notifier.WithStatusSource(nil))
 	if err != nil {
 		return err
 	}

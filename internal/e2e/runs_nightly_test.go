@@ -48,7 +48,7 @@ func playLifeCycle(t *testing.T, random *rand.Rand) {
 		p.queue = starter.queue
 		p.startWorker(t, sdkworker.Options{}, registerChainOfRuns)
 	}
-	withSource, withoutSource := newSetup(t, server.URL()), newSetup(t, server.URL())
+	withSource, withoutSource := newSetup(t, server.URL()), newSetup(t, server.URL(), func(o *worker.Options) { o.DisableStatusSource = true })
 	hub, err := withoutSource.plugin.Subscriber(ctx)
 	must(t, err)
 	overview := hub.Overview(ctx, notifier.OverviewOptions{})

@@ -51,7 +51,7 @@ func (s *setup) untilWaitingForAccount(ctx context.Context, t *testing.T, run cl
 	t.Helper()
 	hub, err := s.plugin.Subscriber(ctx)
 	must(t, err)
-	sub, err := hub.Subscribe(ctx, run.GetID(), notifier.FromStart())
+	sub, err := hub.Subscribe(ctx, run.GetID(), notifier.FromStart(), notifier.WithStatusSource(nil))
 	must(t, err)
 	defer sub.Close()
 	for ev := range sub.Events() {
