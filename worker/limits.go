@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -24,7 +25,7 @@ const (
 // the change lasts until [Plugin.ResetLimit].
 //
 //	worker.LimitChange{By: "alex", For: 30 * time.Minute}
-type LimitChange = limits.Change
+type LimitChange = limitadmin.Change
 
 // ResumeOptions are the options of [Plugin.ResumeLimit]. The zero value ends only an operator's pause.
 type ResumeOptions struct {
@@ -52,11 +53,11 @@ type ResumeOptions struct {
 // of the wait.
 //
 // A holder with IgnoresOverrides is a program that acquires permits itself.
-type LimitStatus = limits.Status
+type LimitStatus = limitadmin.Status
 
 // limitError makes an error about invalid arguments match ErrInvalidOptions. It returns other errors unchanged.
 func limitError(err error) error {
-	if errors.Is(err, limits.ErrInvalid) {
+	if errors.Is(err, limitadmin.ErrInvalid) {
 		return invalidLimitError{err}
 	}
 	return err
@@ -67,8 +68,8 @@ type invalidLimitError struct{ error }
 
 func (invalidLimitError) Is(target error) bool { return target == ErrInvalidOptions }
 
-func permitsOf(held []locking.Held) []limits.Permit {
-	var permits []limits.Permit
+func permitsOf(held []locking.Held) []limitadmin.Permit {
+	var permits []limitadmin.Permit
 	for _, h := range held {
 		if h.Place == 0 || h.Masters <= h.Of/2 { // a permit is only held if a majority of the masters has it
 			continue
@@ -77,10 +78,10 @@ func permitsOf(held []locking.Held) []limits.Permit {
 		if h.TaskQueue {
 			id.Kind = QueueLimit
 		}
-		holder := limits.Holder{
+		holder := limitadmin.Holder{
 			Process: h.Holder, WorkflowID: h.Owner.WorkflowID, Task: h.Owner.Task, Age: h.Age, IgnoresOverrides: h.HighestPlace == 0,
 		}
-		permits = append(permits, limits.Permit{ID: id, Holder: holder, Number: h.Place, Concurrency: h.Places})
+		permits = append(permits, limitadmin.Permit{ID: id, Holder: holder, Number: h.Place, Concurrency: h.Places})
 	}
 	return permits
 }

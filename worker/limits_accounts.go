@@ -6,6 +6,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -35,14 +36,14 @@ func limitOfAccount(a accounts.Status) LimitStatus {
 	s := LimitStatus{
 		ID:      LimitID{Kind: limits.Account, Name: a.Name},
 		Waiters: a.Waiters,
-		Account: &limits.AccountStatus{Cause: a.Cause, DrainsAt: a.DrainsAt},
+		Account: &limitadmin.AccountStatus{Cause: a.Cause, DrainsAt: a.DrainsAt},
 	}
 	if !a.PausedUntil.IsZero() {
 		s.Reason, s.NotBefore, s.BackoffUntil = limits.Backoff, a.PausedUntil, a.PausedUntil
 	}
 	for _, b := range a.Buckets {
-		bucket := limits.Bucket{Name: b.Name, Left: b.Left, Size: b.Size, PerMinute: b.PerMinute}
-		s.Account.Buckets = append(s.Account.Buckets, limits.WithReset(bucket, b.ResetsAt))
+		bucket := limitadmin.Bucket{Name: b.Name, Left: b.Left, Size: b.Size, PerMinute: b.PerMinute}
+		s.Account.Buckets = append(s.Account.Buckets, limitadmin.WithReset(bucket, b.ResetsAt))
 	}
 	return s
 }

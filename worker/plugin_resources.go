@@ -13,6 +13,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/httpgzip"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -185,11 +186,11 @@ func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	listPermits := func(ctx context.Context) ([]limits.Permit, error) {
+	listPermits := func(ctx context.Context) ([]limitadmin.Permit, error) {
 		held, err := locks.List(ctx)
 		return permitsOf(held), err
 	}
-	listed, err := limits.Lister{Reports: admin.List, Permits: listPermits, Scanner: &p.permitScanner}.List(ctx)
+	listed, err := limitadmin.Lister{Reports: admin.List, Permits: listPermits, Scanner: &p.permitScanner}.List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -243,7 +244,7 @@ func (p *Plugin) ResumeLimit(ctx context.Context, id LimitID, o ResumeOptions) (
 		return false, nil
 	}
 
-	admin := limits.NewAdmin(client, space)
+	admin := limitadmin.NewAdmin(client, space)
 	cleared := false
 	if o.Clear {
 		if cleared, err = admin.Clear(ctx, id); err != nil {
@@ -265,12 +266,12 @@ func (p *Plugin) ResetLimit(ctx context.Context, id LimitID) (bool, error) {
 	return had, limitError(err)
 }
 
-func (p *Plugin) limitAdmin(ctx context.Context) (*limits.Admin, error) {
+func (p *Plugin) limitAdmin(ctx context.Context) (*limitadmin.Admin, error) {
 	client, space, err := p.redisAndKeys(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return limits.NewAdmin(client, space), nil
+	return limitadmin.NewAdmin(client, space), nil
 }
 
 func (p *Plugin) redisAndKeys(ctx context.Context) (redis.UniversalClient, keys.Space, error) {

@@ -14,6 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/clitest"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
@@ -45,7 +46,7 @@ func newOnCall(t *testing.T) onCall {
 	o.worker.State(anthropicQueue, anthropicCode)
 	o.worker.State(limits.ID{Kind: limits.Queue, Name: "openai"}, anthropicCode)
 	testinfra.Eventually(t, "the worker has reported", func() bool {
-		listed, _ := limits.NewAdmin(client, space).List(t.Context())
+		listed, _ := limitadmin.NewAdmin(client, space).List(t.Context())
 		return len(listed) == 2
 	})
 	return o

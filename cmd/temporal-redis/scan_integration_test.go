@@ -15,6 +15,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
@@ -61,7 +62,7 @@ func newLargeRedis(t *testing.T, otherKeys int, roundTrip time.Duration) *largeR
 	view.Reporter().CountWaiter(busy, "a", time.Now())
 	view.Reporter().CountWaiter(limits.ID{Kind: limits.Lock, Name: "contended"}, "b", time.Now())
 	testinfra.Eventually(t, "the worker has reported", func() bool {
-		listed, _ := limits.NewAdmin(r.control, space).List(t.Context())
+		listed, _ := limitadmin.NewAdmin(r.control, space).List(t.Context())
 		return len(listed) == 2
 	})
 	return r

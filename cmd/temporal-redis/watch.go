@@ -16,7 +16,7 @@ import (
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
-	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/screen"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/notifier"
@@ -111,7 +111,7 @@ func (w *watchCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup) (
 	// Limits only explain why tasks wait, so watch continues without them if the lock masters' URLs are wrong.
 	if list, closeLimits, err := w.LimitsOf(ctx, plugin, env, slog.New(slog.DiscardHandler)); err == nil {
 		defer closeLimits()
-		w.limits.List, w.limits.Temporal, w.limits.Namespace = limits.NewPreview(list).List, w.source, w.TemporalNamespace
+		w.limits.List, w.limits.Temporal, w.limits.Namespace = limitadmin.NewPreview(list).List, w.source, w.TemporalNamespace
 	}
 
 	cli.WarnOfWrongPrefix(ctx, s, env, &w.Connection)

@@ -1,6 +1,9 @@
 package limits
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // budget is a View's copy of the token budget of a task queue. Its methods change it in the same way as sync.lua
 // changes the budget in Redis.
@@ -16,6 +19,15 @@ type budget struct {
 
 // charges counts the tokens passed to View.Spend and View.Expect. The counts are floats, so that their sums cannot overflow.
 type charges struct{ spent, expected float64 }
+
+// StoredDebt returns when the debt of a budget is paid off, and how many tokens it is, given the two values in Redis.
+// Like a View, it converts the debt to the effective rate, and caps the debt at MaxDelay.
+func StoredDebt(paidAt, rate string, effectiveRate int, now time.Time) (until time.Time, tokens float64) {
+	b := budget{rate: effectiveRate, paidAt: now.Add(min(ParseMicros(paidAt).Sub(now), MaxDelay))}
+	_, _ = fmt.Sscan(rate, &b.rate) // version 0.5.0 stores no rate
+	b.setRate(effectiveRate, now)
+	return b.paidAt, b.debt(now)
+}
 
 // setRate changes the rate, and recomputes when the debt is paid off. The number of tokens owed does not change.
 func (b *budget) setRate(rate int, now time.Time) {

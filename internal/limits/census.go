@@ -12,7 +12,7 @@ const censusDelay = 3 * staleAfter
 // overrides change.
 type census struct {
 	version string // the version of the overrides for which the census is valid
-	setAt   millis // when the concurrency was overridden; 0 if the code's value applies
+	setAt   Millis // when the concurrency was overridden; 0 if the code's value applies
 	since   time.Time
 	highest int // the highest permit that may still be held
 }

@@ -1,7 +1,8 @@
 // Package limits keeps what all workers have to know about a limit besides its permits: an operator's overrides,
 // and the time before which nothing starts. It lives in the main Redis. Package locking has the permits.
 //
-// A worker process has one View. The commands for operators use an Admin, and a Lister to find the holders of permits.
+// A worker process has one View. Operators use the Admin of package limitadmin, which shares the stored formats in
+// override.go, report.go, starts.go and known.go.
 //
 //	id := limits.ID{Kind: limits.Named, Name: "anthropic"}
 //	state, err := view.Read(ctx, id, limits.Values{Concurrency: 20}) // the code's values

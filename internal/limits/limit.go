@@ -2,7 +2,6 @@ package limits
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -18,9 +17,6 @@ const (
 	// MaxConcurrency is the highest concurrency that an override may set. Package locking supports no more permits than that.
 	MaxConcurrency = 10_000
 )
-
-// ErrInvalid is wrapped by errors about arguments.
-var ErrInvalid = errors.New("invalid argument")
 
 // Kind separates limits of the same name. Its values are stored in Redis.
 type Kind string
@@ -43,7 +39,8 @@ type ID struct {
 // String returns the id as it is stored in Redis, "<kind>:<name>".
 func (id ID) String() string { return string(id.Kind) + ":" + id.Name }
 
-func parseID(stored string) ID {
+// ParseID is the inverse of ID.String.
+func ParseID(stored string) ID {
 	kind, name, _ := strings.Cut(stored, ":")
 	return ID{Kind: Kind(kind), Name: name}
 }

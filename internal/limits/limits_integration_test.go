@@ -1,6 +1,6 @@
 //go:build integration
 
-package limits
+package limits_test
 
 import (
 	"context"
@@ -20,9 +20,10 @@ import (
 	"github.com/alicebob/miniredis/v2"
 	"github.com/redis/go-redis/v9"
 
-	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/telemetry/telemetrytest"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
@@ -31,11 +32,11 @@ import (
 const testTimeout = 30 * time.Second
 
 var (
-	queue = ID{Kind: Queue, Name: "provider: {€}"}
-	named = ID{Kind: Named, Name: queue.Name}
+	queue = limits.ID{Kind: limits.Queue, Name: "provider: {€}"}
+	named = limits.ID{Kind: limits.Named, Name: queue.Name}
 	// base has a token a second, so that tokens read as seconds.
-	base = Values{Concurrency: 20, TokensPerMinute: 60}
-	alex = Change{By: "alex"}
+	base = limits.Values{Concurrency: 20, TokensPerMinute: 60}
+	alex = limitadmin.Change{By: "alex"}
 )
 
 // fleet is the processes of one namespace.
@@ -43,12 +44,12 @@ type fleet struct {
 	*testing.T
 	client redis.UniversalClient
 	space  keys.Space
-	admin  *Admin
+	admin  *limitadmin.Admin
 }
 
 func newFleet(t *testing.T, client redis.UniversalClient) fleet {
 	space, _ := keys.NewSpace("temporal-redis:"+rand.Text(), "")
-	return fleet{T: t, client: client, space: space, admin: NewAdmin(client, space)}
+	return fleet{T: t, client: client, space: space, admin: limitadmin.NewAdmin(client, space)}
 }
 
 func connect(t *testing.T, options *redis.Options) *redis.Client {
@@ -85,10 +86,10 @@ func onEachDeployment(t *testing.T, test func(fleet)) {
 	}
 }
 
-func (f fleet) view() *View { return f.viewOn(f.client, slog.New(slog.DiscardHandler)) }
+func (f fleet) view() *limits.View { return f.viewOn(f.client, slog.New(slog.DiscardHandler)) }
 
-func (f fleet) viewOn(client redis.UniversalClient, log *slog.Logger) *View {
-	v := NewView(client, f.space, "worker", log)
+func (f fleet) viewOn(client redis.UniversalClient, log *slog.Logger) *limits.View {
+	v := limits.NewView(client, f.space, "worker", log)
 	f.Cleanup(func() { f.must(v.Close(context.Background())) })
 	return v
 }
@@ -100,7 +101,7 @@ func (f fleet) must(err error) {
 	}
 }
 
-func (f fleet) read(v *View, id ID) State {
+func (f fleet) read(v *limits.View, id limits.ID) limits.State {
 	f.Helper()
 	ctx, cancel := context.WithTimeout(f.Context(), testTimeout)
 	defer cancel()
@@ -110,7 +111,7 @@ func (f fleet) read(v *View, id ID) State {
 }
 
 // await waits for a state, and relies on State.Changed for that.
-func (f fleet) await(v *View, id ID, reason Reason, concurrency int) State {
+func (f fleet) await(v *limits.View, id limits.ID, reason limits.Reason, concurrency int) limits.State {
 	f.Helper()
 	timeout := time.After(testTimeout)
 	for {
@@ -127,22 +128,22 @@ func (f fleet) await(v *View, id ID, reason Reason, concurrency int) State {
 }
 
 // awaitStatus polls List until it has a status of id that matches.
-func (f fleet) awaitStatus(id ID, matches func(Status) bool) Status {
+func (f fleet) awaitStatus(id limits.ID, matches func(limitadmin.Status) bool) limitadmin.Status {
 	f.Helper()
-	var all []Status
+	var all []limitadmin.Status
 	found := -1
 	testinfra.Eventually(f, "a status matches", func() bool {
 		var err error
 		all, err = f.admin.List(f.Context())
 		f.must(err)
-		found = slices.IndexFunc(all, func(s Status) bool { return s.ID == id && matches(s) })
+		found = slices.IndexFunc(all, func(s limitadmin.Status) bool { return s.ID == id && matches(s) })
 		return found >= 0
 	}, func() string { return fmt.Sprintf("got %+v", all) })
 	return all[found]
 }
 
 // wantWait allows for a test that takes up to 20 s.
-func (f fleet) wantWait(s State, reason Reason, want time.Duration) {
+func (f fleet) wantWait(s limits.State, reason limits.Reason, want time.Duration) {
 	f.Helper()
 	if got := time.Until(s.NotBefore); s.Reason != reason || got > want+time.Second || got < want-20*time.Second {
 		f.Errorf("got %q for %v; want %q for %v", s.Reason, got, reason, want)
@@ -152,27 +153,27 @@ func (f fleet) wantWait(s State, reason Reason, want time.Duration) {
 func TestOverride_reaches_a_running_worker_and_ends_by_reset_or_time(t *testing.T) {
 	onEachDeployment(t, func(f fleet) {
 		v := f.view()
-		f.await(v, named, Open, 20)
-		f.must(f.admin.Set(f.Context(), named, Values{Concurrency: 5}, alex))
-		if s := f.await(v, named, Open, 5); s.Highest != 20 {
+		f.await(v, named, limits.Open, 20)
+		f.must(f.admin.Set(f.Context(), named, limits.Values{Concurrency: 5}, alex))
+		if s := f.await(v, named, limits.Open, 5); s.Highest != 20 {
 			f.Errorf("got the highest permit %d; want 20", s.Highest)
 		}
 		if s := f.read(v, queue); s.Concurrency != 20 {
 			f.Errorf("got %d for the queue of the same name; want 20", s.Concurrency)
 		}
 
-		f.must(f.admin.Set(f.Context(), named, Values{Concurrency: 50}, alex))
-		f.await(v, named, Open, 50)
+		f.must(f.admin.Set(f.Context(), named, limits.Values{Concurrency: 50}, alex))
+		f.await(v, named, limits.Open, 50)
 		if had, err := f.admin.Reset(f.Context(), named); !had || err != nil {
 			f.Fatalf("got %v, %v; want true", had, err)
 		}
-		if s := f.await(v, named, Open, 20); s.Highest != 50 {
+		if s := f.await(v, named, limits.Open, 20); s.Highest != 50 {
 			f.Errorf("got the highest permit %d; want 50, which may still be held", s.Highest)
 		}
 
-		f.must(f.admin.Set(f.Context(), named, Values{Concurrency: 1}, Change{By: "alex", For: 5 * time.Second}))
-		f.await(v, named, Open, 1)
-		f.await(v, named, Open, 20)
+		f.must(f.admin.Set(f.Context(), named, limits.Values{Concurrency: 1}, limitadmin.Change{By: "alex", For: 5 * time.Second}))
+		f.await(v, named, limits.Open, 1)
+		f.await(v, named, limits.Open, 20)
 	})
 }
 
@@ -184,10 +185,10 @@ func TestView_misses_no_pause_at_the_first_use_of_a_name(t *testing.T) {
 		f.must(spender.Close(f.Context()))
 
 		v := f.view()
-		if s := f.read(v, named); s.Reason != Paused || !s.NotBefore.IsZero() {
+		if s := f.read(v, named); s.Reason != limits.Paused || !s.NotBefore.IsZero() {
 			f.Errorf("got %+v; want a pause without an end", s)
 		}
-		f.wantWait(f.read(v, queue), Budget, 100*time.Second)
+		f.wantWait(f.read(v, queue), limits.Budget, 100*time.Second)
 	})
 }
 
@@ -195,20 +196,20 @@ func TestLimit_waits_for_the_longest_of_its_backoff_token_debt_and_pause(t *test
 	onEachDeployment(t, func(f fleet) {
 		a, b := f.view(), f.view()
 		a.Backoff(queue, 5*time.Minute)
-		f.await(b, queue, Backoff, 20)
+		f.await(b, queue, limits.Backoff, 20)
 		b.Backoff(queue, time.Second) // shortens nothing
 		b.Spend(queue.Name, base, 610)
-		f.wantWait(f.await(a, queue, Budget, 20), Budget, 10*time.Minute)
+		f.wantWait(f.await(a, queue, limits.Budget, 20), limits.Budget, 10*time.Minute)
 
-		f.must(f.admin.Pause(f.Context(), queue, Change{By: "alex", For: 2 * time.Hour}))
-		f.wantWait(f.await(a, queue, Paused, 20), Paused, 2*time.Hour)
+		f.must(f.admin.Pause(f.Context(), queue, limitadmin.Change{By: "alex", For: 2 * time.Hour}))
+		f.wantWait(f.await(a, queue, limits.Paused, 20), limits.Paused, 2*time.Hour)
 		_, err := f.admin.Reset(f.Context(), queue)
 		f.must(err)
-		f.wantWait(f.await(a, queue, Budget, 20), Budget, 10*time.Minute)
+		f.wantWait(f.await(a, queue, limits.Budget, 20), limits.Budget, 10*time.Minute)
 
 		a.Spend(queue.Name, base, -10_000)
-		f.wantWait(f.await(b, queue, Backoff, 20), Backoff, 5*time.Minute)
-		if left := f.awaitStatus(queue, func(s Status) bool { return len(s.Workers) > 0 }).TokensLeft; left != 10 {
+		f.wantWait(f.await(b, queue, limits.Backoff, 20), limits.Backoff, 5*time.Minute)
+		if left := f.awaitStatus(queue, func(s limitadmin.Status) bool { return len(s.Workers) > 0 }).TokensLeft; left != 10 {
 			f.Errorf("got %d tokens after a large refund; want the burst of 10", left)
 		}
 	})
@@ -223,19 +224,19 @@ func TestHuge_Spend_or_Backoff_blocks_a_limit_for_at_most_an_hour(t *testing.T) 
 			v.Backoff(named, math.MaxInt64)
 			f.must(v.Close(f.Context()))
 		}
-		f.wantWait(f.read(f.view(), queue), Budget, time.Hour)
-		f.wantWait(f.read(f.view(), named), Backoff, time.Hour)
+		f.wantWait(f.read(f.view(), queue), limits.Budget, time.Hour)
+		f.wantWait(f.read(f.view(), named), limits.Backoff, time.Hour)
 	})
 }
 
 func TestSpend_uses_the_rate_of_an_override(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, redistest.Shared(t).Client(t))
-	f.must(f.admin.Set(f.Context(), queue, Values{TokensPerMinute: 6}, alex))
+	f.must(f.admin.Set(f.Context(), queue, limits.Values{TokensPerMinute: 6}, alex))
 	v := f.view()
 	f.read(v, queue)
-	v.Spend(queue.Name, Values{Concurrency: 20}, 61)
-	f.wantWait(v.State(queue, base), Budget, 10*time.Minute)
+	v.Spend(queue.Name, limits.Values{Concurrency: 20}, 61)
+	f.wantWait(v.State(queue, base), limits.Budget, 10*time.Minute)
 }
 
 func TestSpend_is_charged_once_though_replies_are_lost(t *testing.T) {
@@ -255,16 +256,16 @@ func TestSpend_is_charged_once_though_replies_are_lost(t *testing.T) {
 
 	losesReplies.Store(true)
 	v.Spend(queue.Name, base, 310)
-	f.await(f.view(), queue, Budget, 20)
-	f.await(v, queue, Unavailable, 20)
+	f.await(f.view(), queue, limits.Budget, 20)
+	f.await(v, queue, limits.Unavailable, 20)
 	v.Spend(queue.Name, base, 100)
 	v.Spend(queue.Name, base, 200)
 	v.Backoff(named, time.Minute)
 	losesReplies.Store(false)
-	f.await(v, queue, Budget, 20)
+	f.await(v, queue, limits.Budget, 20)
 	f.must(v.Close(f.Context()))
-	f.wantWait(f.read(f.view(), queue), Budget, 10*time.Minute)
-	f.wantWait(f.read(f.view(), named), Backoff, time.Minute)
+	f.wantWait(f.read(f.view(), queue), limits.Budget, 10*time.Minute)
+	f.wantWait(f.read(f.view(), named), limits.Backoff, time.Minute)
 }
 
 func TestView_uses_the_values_of_the_code_if_redis_loses_or_garbles_the_overrides(t *testing.T) {
@@ -272,11 +273,11 @@ func TestView_uses_the_values_of_the_code_if_redis_loses_or_garbles_the_override
 	f := newFleet(t, redistest.Shared(t).Client(t))
 	v, key := f.view(), f.space.LimitOverrides()
 	for _, damage := range [][]any{{"ping"}, {"set", key, "not what it should be"}, {"lpush", key, "x"}} {
-		f.must(f.admin.Set(f.Context(), named, Values{Concurrency: 5}, alex))
-		f.await(v, named, Open, 5)
+		f.must(f.admin.Set(f.Context(), named, limits.Values{Concurrency: 5}, alex))
+		f.await(v, named, limits.Open, 5)
 		f.must(f.client.Del(f.Context(), key).Err())
 		f.must(f.client.Do(f.Context(), damage...).Err())
-		f.await(v, named, Open, 20)
+		f.await(v, named, limits.Open, 20)
 	}
 }
 
@@ -284,20 +285,20 @@ func TestList_shows_workers_overrides_and_requeued_waiters(t *testing.T) {
 	onEachDeployment(t, func(f fleet) {
 		a, b := f.view(), f.view()
 		f.read(a, named)
-		b.State(named, Values{Concurrency: 30})
+		b.State(named, limits.Values{Concurrency: 30})
 		a.Reporter().CountWaiter(named, "requeued", time.Now().Add(-time.Hour))(time.Minute)
 		a.Reporter().CountWaiter(named, "returned", time.Now())(time.Minute)
 		a.Reporter().CountWaiter(named, "returned", time.Now())
 		a.Reporter().CountWaiter(named, "started", time.Now())(0)
 		b.Reporter().CountWaiter(named, "waiting", time.Now())
-		f.awaitStatus(named, func(s Status) bool { return len(s.Workers) == 2 && s.Waiters == 3 })
+		f.awaitStatus(named, func(s limitadmin.Status) bool { return len(s.Workers) == 2 && s.Waiters == 3 })
 
-		f.must(f.admin.Set(f.Context(), named, Values{Concurrency: 5}, Change{By: "alex", For: time.Hour}))
-		if s := f.await(a, named, Open, 5); s.Highest != 30 {
+		f.must(f.admin.Set(f.Context(), named, limits.Values{Concurrency: 5}, limitadmin.Change{By: "alex", For: time.Hour}))
+		if s := f.await(a, named, limits.Open, 5); s.Highest != 30 {
 			f.Errorf("got the highest permit %d; want 30, as in the other worker's code", s.Highest)
 		}
 		f.must(b.Close(f.Context()))
-		s := f.awaitStatus(named, func(s Status) bool { return len(s.Workers) == 1 && s.Workers[0].Uses.Concurrency == 5 })
+		s := f.awaitStatus(named, func(s limitadmin.Status) bool { return len(s.Workers) == 1 && s.Workers[0].Uses.Concurrency == 5 })
 		if s.Base.Concurrency != 20 || s.Effective.Concurrency != 5 || s.Waiters != 2 || s.OldestWait.Round(time.Minute) != time.Hour {
 			f.Errorf("got %+v; want 5 instead of 20, and 2 waiters of which one has waited an hour", s)
 		}
@@ -312,25 +313,18 @@ func TestView_forgets_unused_names_and_then_starts_again(t *testing.T) {
 	f := newFleet(t, redistest.Shared(t).Client(t))
 	v := f.view()
 	for i := range 5000 {
-		f.read(v, ID{Kind: Named, Name: fmt.Sprint(i)})
+		f.read(v, limits.ID{Kind: limits.Named, Name: fmt.Sprint(i)})
 	}
-	if req := (&syncer{View: v}).newRequest(); len(req.keys) != 4 || len(req.args) != 7 {
-		t.Errorf("got %d keys and %d arguments; want a request that does not grow with the names", len(req.keys), len(req.args))
+	if keyCount, args := v.RequestSize(); keyCount != 4 || args != 7 {
+		t.Errorf("got %d keys and %d arguments; want a request that does not grow with the names", keyCount, args)
 	}
 
-	v.mu.Lock()
-	inUse := v.review(time.Now().Add(forgetAfter))
-	v.mu.Unlock()
-	if inUse {
+	if inUse := v.ReviewAfterIdleness(); inUse {
 		t.Fatal("names are left after a minute without use")
 	}
-	for fresh := true; fresh; backoff.Sleep(t.Context(), reviewEvery) { // it stops to read Redis
-		v.mu.Lock()
-		fresh = v.isFresh(time.Now())
-		v.mu.Unlock()
-	}
+	testinfra.Eventually(t, "the view has stopped reading Redis", func() bool { return !v.IsFresh() })
 	f.must(f.admin.Pause(f.Context(), named, alex))
-	if s := f.read(v, named); s.Reason != Paused {
+	if s := f.read(v, named); s.Reason != limits.Paused {
 		t.Errorf("got %+v; want the pause", s)
 	}
 }
@@ -341,7 +335,7 @@ func TestAdmin_loses_no_concurrent_change(t *testing.T) {
 	var operators sync.WaitGroup
 	for i := range 10 {
 		operators.Go(func() {
-			if err := f.admin.Pause(f.Context(), ID{Kind: Named, Name: fmt.Sprint(i)}, alex); err != nil {
+			if err := f.admin.Pause(f.Context(), limits.ID{Kind: limits.Named, Name: fmt.Sprint(i)}, alex); err != nil {
 				t.Error(err)
 			}
 		})
@@ -354,16 +348,16 @@ func TestAdmin_loses_no_concurrent_change(t *testing.T) {
 
 func TestAdmin_rejects_bad_arguments_without_redis(t *testing.T) {
 	t.Parallel()
-	admin, ctx, one := NewAdmin(nil, keys.Space{}), t.Context(), Values{Concurrency: 1}
+	admin, ctx, one := limitadmin.NewAdmin(nil, keys.Space{}), t.Context(), limits.Values{Concurrency: 1}
 	for want, err := range map[string]error{
-		"pause the limit":   admin.Set(ctx, queue, Values{}, alex),
-		"use 1 to 10000":    admin.Set(ctx, queue, Values{Concurrency: -1}, alex),
-		"only the limit of": admin.Set(ctx, named, Values{TokensPerMinute: 1}, alex),
-		"name is empty":     admin.Set(ctx, ID{Kind: Named}, one, alex),
-		"is no limit":       admin.Pause(ctx, ID{Kind: Lock, Name: "x"}, alex),
-		"the duration":      admin.Pause(ctx, named, Change{By: "alex", For: -1}),
+		"pause the limit":   admin.Set(ctx, queue, limits.Values{}, alex),
+		"use 1 to 10000":    admin.Set(ctx, queue, limits.Values{Concurrency: -1}, alex),
+		"only the limit of": admin.Set(ctx, named, limits.Values{TokensPerMinute: 1}, alex),
+		"name is empty":     admin.Set(ctx, limits.ID{Kind: limits.Named}, one, alex),
+		"is no limit":       admin.Pause(ctx, limits.ID{Kind: limits.Lock, Name: "x"}, alex),
+		"the duration":      admin.Pause(ctx, named, limitadmin.Change{By: "alex", For: -1}),
 	} {
-		if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), want) {
+		if !errors.Is(err, limitadmin.ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v; want ErrInvalid with %q", err, want)
 		}
 	}
@@ -384,18 +378,18 @@ func TestACL(t *testing.T) {
 
 	t.Run("a short rule of a worker is enough", func(t *testing.T) {
 		f := newFleet(t, connectAs(t, server, "worker"))
-		f.must(f.admin.Set(f.Context(), queue, Values{Concurrency: 5}, alex))
+		f.must(f.admin.Set(f.Context(), queue, limits.Values{Concurrency: 5}, alex))
 		f.view().Backoff(queue, time.Minute)
-		f.await(f.view(), queue, Backoff, 5)
-		f.awaitStatus(queue, func(s Status) bool { return len(s.Workers) > 0 })
+		f.await(f.view(), queue, limits.Backoff, 5)
+		f.awaitStatus(queue, func(s limitadmin.Status) bool { return len(s.Workers) > 0 })
 	})
 	t.Run("a worker without scripts continues alone", func(t *testing.T) {
 		f := newFleet(t, connectAs(t, server, "noscripts"))
 		var log telemetrytest.Log
 		v := f.viewOn(f.client, slog.New(slog.NewTextHandler(&log, nil)))
-		f.await(v, queue, Open, 20)
+		f.await(v, queue, limits.Open, 20)
 		v.Spend(queue.Name, base, 70)
-		f.wantWait(v.State(queue, base), Budget, time.Minute)
+		f.wantWait(v.State(queue, base), limits.Budget, time.Minute)
 		if !strings.Contains(log.String(), "ignores overrides") {
 			t.Errorf("got the log %q; want a warning", log.String())
 		}
@@ -403,14 +397,14 @@ func TestACL(t *testing.T) {
 	t.Run("a watcher lists and changes nothing", func(t *testing.T) {
 		f := newFleet(t, connectAs(t, server, "worker"))
 		f.must(f.admin.Pause(f.Context(), queue, alex))
-		f.admin = NewAdmin(connectAs(t, server, "watcher"), f.space)
+		f.admin = limitadmin.NewAdmin(connectAs(t, server, "watcher"), f.space)
 		_, err := f.admin.Reset(f.Context(), queue)
 		for _, err := range []error{err, f.admin.Set(f.Context(), queue, base, alex)} {
 			if !errors.Is(err, rediserr.ErrDenied) {
 				t.Errorf("got %v; want ErrDenied", err)
 			}
 		}
-		f.awaitStatus(queue, func(s Status) bool { return s.Pause != nil && s.Concurrency == nil })
+		f.awaitStatus(queue, func(s limitadmin.Status) bool { return s.Pause != nil && s.Concurrency == nil })
 	})
 }
 
@@ -419,14 +413,14 @@ func TestQueues_of_one_process_have_separate_budgets(t *testing.T) {
 		spent := map[string]int{"chat": 600, "batch": 1800}
 		spender := f.view()
 		for name := range spent {
-			f.read(spender, ID{Kind: Queue, Name: name})
+			f.read(spender, limits.ID{Kind: limits.Queue, Name: name})
 		}
 		for name, tokens := range spent {
 			spender.Spend(name, base, tokens)
 		}
 		for name, tokens := range spent {
-			got := f.await(f.view(), ID{Kind: Queue, Name: name}, Budget, base.Concurrency)
-			f.wantWait(got, Budget, time.Duration(tokens)*time.Second-Burst)
+			got := f.await(f.view(), limits.ID{Kind: limits.Queue, Name: name}, limits.Budget, base.Concurrency)
+			f.wantWait(got, limits.Budget, time.Duration(tokens)*time.Second-limits.Burst)
 		}
 	})
 }

@@ -6,8 +6,8 @@ import "time"
 // computes the State of a limit. The mutex of its View guards it.
 type replica struct {
 	entries   map[ID]*entry
-	overrides table[override]
-	backoffs  table[millis]
+	overrides Table[Settings]
+	backoffs  Table[Millis]
 	skew      time.Duration // Redis' clock minus this machine's
 	syncedAt  time.Time
 	denied    bool // Redis has rejected the last sync, and no retry will change that
@@ -16,21 +16,21 @@ type replica struct {
 
 // budgetOf returns the budget of a queue, at the rate that applies now.
 func (r *replica) budgetOf(id ID, e *entry, now time.Time) *budget {
-	values, _ := r.overrides.entries[id.String()].apply(e.base, r.redisTime(now))
+	values, _ := r.overrides.Entries[id.String()].Apply(e.base, r.redisTime(now))
 	e.budget.setRate(values.TokensPerMinute, now)
 	return &e.budget
 }
 
-func (r *replica) redisTime(now time.Time) millis { return millisOf(now.Add(r.skew)) }
+func (r *replica) redisTime(now time.Time) Millis { return MillisOf(now.Add(r.skew)) }
 
 func (r *replica) isFresh(now time.Time) bool { return now.Sub(r.syncedAt) < staleAfter }
 
 func (r *replica) stateOf(id ID, e *entry, base Values, now time.Time) State {
 	stored, redisNow := id.String(), r.redisTime(now)
-	set := r.overrides.entries[stored]
+	set := r.overrides.Entries[stored]
 	var s State
-	s.Values, s.Highest = set.apply(base, redisNow)
-	if set.Peak.appliesAt(redisNow) {
+	s.Values, s.Highest = set.Apply(base, redisNow)
+	if set.Peak.AppliesAt(redisNow) {
 		c := r.censusOf(e, set, now)
 		s.Highest = max(s.Highest, min(set.Peak.Value, c.highest))
 		if s.Highest > s.Concurrency && now.Sub(c.since) > censusDelay {
@@ -48,7 +48,7 @@ func (r *replica) stateOf(id ID, e *entry, base Values, now time.Time) State {
 		s.Reason = Unavailable
 		return s
 	}
-	paused := set.Pause.appliesAt(redisNow)
+	paused := set.Pause.AppliesAt(redisNow)
 	if paused && set.Pause.Until == 0 {
 		s.Reason = Paused
 		return s
@@ -59,10 +59,10 @@ func (r *replica) stateOf(id ID, e *entry, base Values, now time.Time) State {
 			s.Reason, s.NotBefore = reason, end
 		}
 	}
-	local := func(at millis) time.Time { return now.Add(time.Duration(at-redisNow) * time.Millisecond) }
+	local := func(at Millis) time.Time { return now.Add(time.Duration(at-redisNow) * time.Millisecond) }
 	waitFor(Budget, paidAt)
 	waitFor(Backoff, e.backoff)
-	waitFor(Backoff, local(r.backoffs.entries[stored]))
+	waitFor(Backoff, local(r.backoffs.Entries[stored]))
 	if paused {
 		waitFor(Paused, local(set.Pause.Until))
 	}
@@ -89,8 +89,8 @@ func (r *replica) notifyAll(now time.Time) {
 }
 
 // censusOf returns the census of a limit, which starts over if its overrides have changed.
-func (r *replica) censusOf(e *entry, set override, now time.Time) *census {
-	setAt := set.Concurrency.at(r.redisTime(now)).At
+func (r *replica) censusOf(e *entry, set Settings, now time.Time) *census {
+	setAt := set.Concurrency.Current(r.redisTime(now)).At
 	if c := e.census; c == nil || c.version != r.overrides.version || c.setAt != setAt {
 		e.census = &census{version: r.overrides.version, setAt: setAt, since: now, highest: MaxConcurrency}
 	}

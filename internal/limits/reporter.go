@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// reportEvery is the base interval between two reports. Every namesPerReport names in the report add another
-	// reportEvery, so that a process writes about 50 KB a second at most.
-	reportEvery    = time.Second
+	// ReportEvery is the base interval between two reports. Every namesPerReport names in the report add another
+	// ReportEvery, so that a process writes about 50 KB a second at most.
+	ReportEvery    = time.Second
 	namesPerReport = 500
 	// reportGrace is for how long Redis keeps a report after the next one was due.
 	reportGrace = 5 * time.Second
@@ -39,7 +39,7 @@ type Reporter struct {
 // tally holds a Reporter's waiters, starts and pollers for one limit or lock.
 type tally struct {
 	waiters    map[string]*waiter
-	starts     starts
+	starts     Starts
 	identities []string // the worker identities under which this process polls the task queue
 }
 
@@ -77,7 +77,7 @@ func (r *Reporter) CountStart(id ID) {
 	redisNow := r.view.touch(id)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.tallyOf(id).starts[millisOf(redisNow.Truncate(startsStep))]++
+	r.tallyOf(id).starts[MillisOf(redisNow.Truncate(startsStep))]++
 }
 
 // NotePoller records the identity under which this process polls a task queue that has a limit.
@@ -95,7 +95,7 @@ func (r *Reporter) NotePoller(queue, identity string) {
 // tallyOf returns the tally of a name. The caller holds the mutex.
 func (r *Reporter) tallyOf(id ID) *tally {
 	if r.tallies[id] == nil {
-		r.tallies[id] = &tally{waiters: make(map[string]*waiter), starts: make(starts)}
+		r.tallies[id] = &tally{waiters: make(map[string]*waiter), starts: make(Starts)}
 	}
 	return r.tallies[id]
 }
@@ -123,7 +123,7 @@ func (r *Reporter) reportUntil(ctx context.Context) {
 	var sentAt time.Time
 	for pause := syncEvery; backoff.Sleep(ctx, pause); {
 		next := r.newReport()
-		pause = reportEvery * time.Duration(1+len(next.Limits)/namesPerReport)
+		pause = ReportEvery * time.Duration(1+len(next.Limits)/namesPerReport)
 		text, _ := json.Marshal(next) // strings and numbers can always be encoded
 		if stored && bytes.Equal(text, sent) && time.Since(sentAt) < repeatAfter {
 			continue
@@ -141,11 +141,11 @@ func (r *Reporter) reportUntil(ctx context.Context) {
 	}
 }
 
-func (r *Reporter) newReport() report {
+func (r *Reporter) newReport() Report {
 	usages, skew := r.view.usages()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	limits, now := make(map[string]usage, len(usages)), time.Now()
+	limits, now := make(map[string]Usage, len(usages)), time.Now()
 	for id, u := range usages {
 		if t := r.tallies[id]; t != nil {
 			t.forgetReturnedWaiters(now)
@@ -155,7 +155,7 @@ func (r *Reporter) newReport() report {
 			limits[id.String()] = u
 		}
 	}
-	return report{Process: r.process, Limits: limits}
+	return Report{Process: r.process, Limits: limits}
 }
 
 func (t *tally) forgetReturnedWaiters(now time.Time) {
@@ -167,10 +167,10 @@ func (t *tally) forgetReturnedWaiters(now time.Time) {
 }
 
 // addTo fills in the counts of a usage. skew is Redis' clock minus this machine's.
-func (t *tally) addTo(u *usage, now time.Time, skew time.Duration) {
-	u.Waiters, u.Starts, u.Identities = len(t.waiters), t.starts.recent(millisOf(now.Add(skew))), t.identities
+func (t *tally) addTo(u *Usage, now time.Time, skew time.Duration) {
+	u.Waiters, u.Starts, u.Identities = len(t.waiters), t.starts.recent(MillisOf(now.Add(skew))), t.identities
 	for _, w := range t.waiters {
-		if since := millisOf(w.since.Add(skew)); u.Oldest == 0 || since < u.Oldest {
+		if since := MillisOf(w.since.Add(skew)); u.Oldest == 0 || since < u.Oldest {
 			u.Oldest = since
 		}
 	}

@@ -17,29 +17,29 @@ const (
 	rateStarts = 20
 )
 
-// starts counts the activities that have started under a limit, in periods of startsStep. The key is the beginning of
+// Starts counts the activities that have started under a limit, in periods of startsStep. The key is the beginning of
 // the period, on Redis' clock.
-type starts map[millis]int
+type Starts map[Millis]int
 
 // recent forgets old counts and those from before the clock was set back, and returns a copy of the others.
-func (s starts) recent(now millis) starts {
-	maps.DeleteFunc(s, func(step millis, _ int) bool {
-		age := now.time().Sub(step.time())
+func (s Starts) recent(now Millis) Starts {
+	maps.DeleteFunc(s, func(step Millis, _ int) bool {
+		age := now.Time().Sub(step.Time())
 		return age > startsMemory || age < -startsStep
 	})
 	return maps.Clone(s)
 }
 
-// perMinute returns the current number of starts per minute. Idle time before the oldest start in the window does not
+// PerMinute returns the current number of starts per minute. Idle time before the oldest start in the window does not
 // count. The result is 0 until there are starts in two periods, because the first activities take all free permits at
 // the same moment, which says nothing about the rate.
-func (s starts) perMinute(now millis) float64 {
+func (s Starts) PerMinute(now Millis) float64 {
 	var count, first int
 	var window time.Duration
 	for _, step := range slices.Backward(slices.Sorted(maps.Keys(s))) {
 		count += first
 		first = s[step]
-		window = now.time().Sub(step.time()) - startsStep // leave out the oldest period, which may be partly idle
+		window = now.Time().Sub(step.Time()) - startsStep // leave out the oldest period, which may be partly idle
 		if window >= rateWindow && count >= rateStarts {
 			break
 		}

@@ -20,14 +20,14 @@ func TestStarts_rate_follows_the_present_pace(t *testing.T) {
 		"one burst gives no rate": {[]pace{{time.Millisecond, 50 * time.Millisecond}, {0, time.Minute}}, 0},
 		"long ago":                {[]pace{{time.Second, time.Minute}, {0, 6 * time.Minute}}, 0},
 	} {
-		now, counted := time.Unix(1_800_000_000, 0), starts{}
+		now, counted := time.Unix(1_800_000_000, 0), Starts{}
 		for _, p := range c.paces {
 			for at := time.Duration(0); p.every > 0 && at < p.lasts; at += p.every {
-				counted[millisOf(now.Add(at).Truncate(startsStep))]++
+				counted[MillisOf(now.Add(at).Truncate(startsStep))]++
 			}
 			now = now.Add(p.lasts)
 		}
-		if got := counted.recent(millisOf(now)).perMinute(millisOf(now)); math.Abs(got-c.want) > 0.15*c.want {
+		if got := counted.recent(MillisOf(now)).PerMinute(MillisOf(now)); math.Abs(got-c.want) > 0.15*c.want {
 			t.Errorf("%s: got %.1f a minute; want %.1f", name, got, c.want)
 		}
 	}

@@ -30,6 +30,15 @@ func clockKeys(space keys.Space) []string {
 	return []string{space.LimitOverrides(), space.LimitBackoffs(), space.LimitsClock()}
 }
 
+// CorrectClock moves the stored times back if Redis' clock was set back. It fails only in an outage. If the Redis user
+// may not run scripts, the workers make the same correction.
+func CorrectClock(ctx context.Context, client redis.UniversalClient, space keys.Space) error {
+	if err := clockScript.Run(ctx, client, clockKeys(space)).Err(); isOutage(wrap("read the clock", err)) {
+		return err
+	}
+	return nil
+}
+
 const (
 	// opTimeout bounds a request of a View.
 	opTimeout = 2 * time.Second
@@ -181,7 +190,7 @@ func (s *syncer) newRequest() request {
 // mutex.
 func (s *syncer) knowsBackoffBeyondCap(now time.Time) bool {
 	latest := s.redisTime(now.Add(MaxDelay + staleAfter))
-	for _, end := range s.backoffs.entries {
+	for _, end := range s.backoffs.Entries {
 		if end > latest {
 			return true
 		}
@@ -206,13 +215,13 @@ func (s *syncer) accept(req request, reply []string) error {
 	if len(reply) != firstBudget+perBudget*len(req.queues) {
 		return fmt.Errorf("an unknown reply of %d elements", len(reply))
 	}
-	redisNow := parseMicros(reply[0])
+	redisNow := ParseMicros(reply[0])
 	overrides, backoffs := s.overrides, s.backoffs // no lock is needed: only this goroutine changes them
 	if reply[1] != unchanged {
-		overrides = parseTable[override](reply[1])
+		overrides = ParseTable[Settings](reply[1])
 	}
 	if reply[2] != unchanged {
-		backoffs = parseTable[millis](reply[2])
+		backoffs = ParseTable[Millis](reply[2])
 	}
 
 	s.mu.Lock()
@@ -226,7 +235,7 @@ func (s *syncer) accept(req request, reply []string) error {
 			e.backoff = time.Time{} // Redis has stored the backoff; a local copy would survive if an operator clears it
 		}
 	}
-	local := func(micros string) time.Time { return now.Add(parseMicros(micros).Sub(redisNow)) }
+	local := func(micros string) time.Time { return now.Add(ParseMicros(micros).Sub(redisNow)) }
 	for i, id := range req.queues {
 		e := s.entries[id]
 		if e == nil {
@@ -261,8 +270,8 @@ func (s *syncer) continueAlone(err error) {
 	s.notifyAll(now)
 }
 
-// parseMicros parses a Unix time in microseconds. A text that is not a number gives a time long ago.
-func parseMicros(text string) time.Time {
+// ParseMicros parses a Unix time in microseconds. A text that is not a number gives a time long ago.
+func ParseMicros(text string) time.Time {
 	micros, _ := strconv.ParseInt(text, 10, 64)
 	return time.UnixMicro(micros)
 }

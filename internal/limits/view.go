@@ -225,12 +225,12 @@ func (v *View) touch(id ID) (redisNow time.Time) {
 }
 
 // usages returns the values of each name in use, and Redis' clock minus this machine's.
-func (v *View) usages() (_ map[ID]usage, skew time.Duration) {
+func (v *View) usages() (_ map[ID]Usage, skew time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	usages, now := make(map[ID]usage, len(v.entries)), time.Now()
+	usages, now := make(map[ID]Usage, len(v.entries)), time.Now()
 	for id, e := range v.entries {
-		usages[id] = usage{Base: e.base, Uses: v.stateOf(id, e, e.base, now).Values}
+		usages[id] = Usage{Base: e.base, Uses: v.stateOf(id, e, e.base, now).Values}
 	}
 	return usages, v.skew
 }

@@ -14,12 +14,13 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-func fullLimit(kind limits.Kind, name string, holders ...limits.Holder) limits.Status {
-	return limits.Status{ID: limits.ID{Kind: kind, Name: name}, Holders: holders, Effective: limits.Values{Concurrency: len(holders)}, Waiters: 1}
+func fullLimit(kind limits.Kind, name string, holders ...limitadmin.Holder) limitadmin.Status {
+	return limitadmin.Status{ID: limits.ID{Kind: kind, Name: name}, Holders: holders, Effective: limits.Values{Concurrency: len(holders)}, Waiters: 1}
 }
 
 func waitingFor(name string, wait notifier.Wait) notifier.Event {
@@ -36,13 +37,13 @@ func runningOn(queue, name string) notifier.Event {
 
 func TestRows_limits_show_a_visitor_only_its_own_workflows(t *testing.T) {
 	t.Parallel()
-	all := []limits.Status{
-		fullLimit(limits.Queue, "models", limits.Holder{}, limits.Holder{}),
-		fullLimit(limits.Named, "mail", limits.Holder{WorkflowID: "mine", Task: "send"}, limits.Holder{WorkflowID: "secret-unlisted", Task: "secret-a"}),
-		fullLimit(limits.Queue, "secret-queue", limits.Holder{}),
-		fullLimit(limits.Named, "secret-tenant", limits.Holder{WorkflowID: "secret-1", Task: "secret-b"}),
+	all := []limitadmin.Status{
+		fullLimit(limits.Queue, "models", limitadmin.Holder{}, limitadmin.Holder{}),
+		fullLimit(limits.Named, "mail", limitadmin.Holder{WorkflowID: "mine", Task: "send"}, limitadmin.Holder{WorkflowID: "secret-unlisted", Task: "secret-a"}),
+		fullLimit(limits.Queue, "secret-queue", limitadmin.Holder{}),
+		fullLimit(limits.Named, "secret-tenant", limitadmin.Holder{WorkflowID: "secret-1", Task: "secret-b"}),
 	}
-	list := func(context.Context) ([]limits.Status, error) { return all, nil }
+	list := func(context.Context) ([]limitadmin.Status, error) { return all, nil }
 	open := func(authorize func(*http.Request, string) error) *page {
 		f := start(t, Options{Limits: list, Authorize: authorize})
 		f.publish("secret-1", running, runningOn("models", "secret-c"), waitingFor("secret-d", notifier.Wait{Lock: "mail", Places: 2}),
@@ -120,8 +121,8 @@ func TestHandler_names_no_holder_that_the_client_may_not_read(t *testing.T) {
 func TestHandler_page_and_JSON_name_the_limit_of_a_pending_task(t *testing.T) {
 	t.Parallel()
 	paused := fullLimit(limits.Queue, "models")
-	paused.Workers, paused.Reason, paused.Pause = make([]limits.Worker, 1), limits.Paused, &limits.Override{By: "kim"}
-	f := start(t, Options{Limits: func(context.Context) ([]limits.Status, error) { return []limits.Status{paused}, nil }})
+	paused.Workers, paused.Reason, paused.Pause = make([]limitadmin.Worker, 1), limits.Paused, &limitadmin.Override{By: "kim"}
+	f := start(t, Options{Limits: func(context.Context) ([]limitadmin.Status, error) { return []limitadmin.Status{paused}, nil }})
 	f.publish("w", running, notifier.Event{TaskID: "ask", Status: notifier.StatusPending, TaskQueue: "models", Time: time.Now().Add(-time.Minute)})
 
 	const note = "waiting for limit models (paused by kim)"
@@ -138,14 +139,14 @@ func TestHandler_page_and_JSON_name_the_limit_of_a_pending_task(t *testing.T) {
 
 func TestRows_show_a_limit_that_nobody_uses_quietly_and_last(t *testing.T) {
 	t.Parallel()
-	paused := func(kind limits.Kind, name string) limits.Status {
-		return limits.Status{ID: limits.ID{Kind: kind, Name: name}, Reason: limits.Paused, Pause: &limits.Override{By: "kim"}}
+	paused := func(kind limits.Kind, name string) limitadmin.Status {
+		return limitadmin.Status{ID: limits.ID{Kind: kind, Name: name}, Reason: limits.Paused, Pause: &limitadmin.Override{By: "kim"}}
 	}
 	used, awaited := paused(limits.Queue, "used"), paused(limits.Named, "awaited")
-	used.Workers = make([]limits.Worker, 1)
-	idle := limits.Status{ID: limits.ID{Kind: limits.Queue, Name: "zzz"}, Workers: used.Workers, Effective: limits.Values{Concurrency: 5}}
-	all := []limits.Status{paused(limits.Named, "a-typo"), paused(limits.Queue, "a-typo"), awaited, used, idle}
-	f := start(t, Options{Limits: func(context.Context) ([]limits.Status, error) { return all, nil }})
+	used.Workers = make([]limitadmin.Worker, 1)
+	idle := limitadmin.Status{ID: limits.ID{Kind: limits.Queue, Name: "zzz"}, Workers: used.Workers, Effective: limits.Values{Concurrency: 5}}
+	all := []limitadmin.Status{paused(limits.Named, "a-typo"), paused(limits.Queue, "a-typo"), awaited, used, idle}
+	f := start(t, Options{Limits: func(context.Context) ([]limitadmin.Status, error) { return all, nil }})
 	f.publish("w", running, waitingFor("send", notifier.Wait{Lock: "awaited", Places: 2}))
 
 	p := f.openPage("view=limits")
@@ -161,7 +162,7 @@ func TestRows_visitors_share_one_read_of_the_limits_and_get_no_error_text(t *tes
 	t.Parallel()
 	var reads atomic.Int32
 	finish := make(chan struct{})
-	f := start(t, Options{Limits: func(context.Context) ([]limits.Status, error) {
+	f := start(t, Options{Limits: func(context.Context) ([]limitadmin.Status, error) {
 		reads.Add(1)
 		<-finish
 		return nil, errors.New("secret address")
@@ -185,14 +186,16 @@ func TestRows_visitors_share_one_read_of_the_limits_and_get_no_error_text(t *tes
 func TestRows_show_the_reported_limits_during_a_scan(t *testing.T) {
 	t.Parallel()
 	busy := limits.ID{Kind: limits.Named, Name: "busy"}
-	lister := limits.Lister{
-		Scanner: new(limits.Scanner),
-		Reports: func(context.Context, ...limits.ID) ([]limits.Status, error) { return []limits.Status{{ID: busy}}, nil },
-		Permits: func(ctx context.Context) ([]limits.Permit, error) {
+	lister := limitadmin.Lister{
+		Scanner: new(limitadmin.Scanner),
+		Reports: func(context.Context, ...limits.ID) ([]limitadmin.Status, error) {
+			return []limitadmin.Status{{ID: busy}}, nil
+		},
+		Permits: func(ctx context.Context) ([]limitadmin.Permit, error) {
 			if isScan := locklist.QueryOf(ctx).Only == nil; isScan {
 				<-t.Context().Done()
 			}
-			return []limits.Permit{{ID: busy, Concurrency: 1}}, nil
+			return []limitadmin.Permit{{ID: busy, Concurrency: 1}}, nil
 		},
 	}
 	p := start(t, Options{Limits: lister.List}).openPage("view=limits")

@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
 func TestConditions_blame_no_worker_for_a_queue_limit_in_an_outage(t *testing.T) {
 	t.Parallel()
-	limited := limits.Status{ID: limits.ID{Kind: limits.Queue, Name: "llm"}, Workers: make([]limits.Worker, 1)}
+	limited := limitadmin.Status{ID: limits.ID{Kind: limits.Queue, Name: "llm"}, Workers: make([]limitadmin.Worker, 1)}
 	for name, test := range map[string]struct {
 		queue   string
 		wasRead bool // the limits were read before the outage
@@ -27,7 +28,7 @@ func TestConditions_blame_no_worker_for_a_queue_limit_in_an_outage(t *testing.T)
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				var outage error
-				reader := &LimitReader{List: func(context.Context) ([]limits.Status, error) { return []limits.Status{limited}, outage }}
+				reader := &LimitReader{List: func(context.Context) ([]limitadmin.Status, error) { return []limitadmin.Status{limited}, outage }}
 				if test.wasRead {
 					reader.Latest()
 				}

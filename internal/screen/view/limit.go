@@ -11,23 +11,24 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 )
 
 // Limit is a limit as screens show it. Its Waiters and OldestWait include the Backlog.
 type Limit struct {
-	limits.Status
+	limitadmin.Status
 	// Backlog describes the activities that wait in the limit's task queue. It is nil if Temporal was not queried, or
 	// did not respond.
-	Backlog *limits.Backlog
+	Backlog *limitadmin.Backlog
 	// Unlimited has the identities of the task queue's pollers that do not have the limit.
 	Unlimited []string
 }
 
-func (l *Limit) addBacklog(backlog limits.Backlog) {
+func (l *Limit) addBacklog(backlog limitadmin.Backlog) {
 	l.Backlog = &backlog
 	l.Waiters += backlog.Count
 	l.OldestWait = max(l.OldestWait, backlog.Age)
-	l.Unlimited = limits.PollersWithoutLimit(l.Status, backlog.LastPolls)
+	l.Unlimited = limitadmin.PollersWithoutLimit(l.Status, backlog.LastPolls)
 	// Prefer the workers' own count of starts, because Temporal's rate also counts the tasks that then wait in a worker,
 	// or are requeued.
 	allCountStarts := len(l.Workers) > 0 && len(l.Unlimited) == 0
@@ -58,7 +59,7 @@ func (l *Limit) IsUnused() bool {
 }
 
 // Buckets returns the rate limits of an account. For a queue limit, it returns the token budget as a single bucket.
-func (l *Limit) Buckets() []limits.Bucket {
+func (l *Limit) Buckets() []limitadmin.Bucket {
 	if l.Account != nil {
 		return l.Account.Buckets
 	}
@@ -66,7 +67,7 @@ func (l *Limit) Buckets() []limits.Bucket {
 	if perMinute == 0 {
 		return nil
 	}
-	return []limits.Bucket{{Name: "tokens", Left: int64(l.TokensLeft), Size: int64(perMinute * limits.Burst.Minutes()), PerMinute: perMinute}}
+	return []limitadmin.Bucket{{Name: "tokens", Left: int64(l.TokensLeft), Size: int64(perMinute * limits.Burst.Minutes()), PerMinute: perMinute}}
 }
 
 // Cause is why activities wait for a limit. Its values appear in JSON, and limits.js has the text that the web UI shows
@@ -97,7 +98,7 @@ const (
 
 // Cause returns why activities wait for the limit or, if none waits, why a new activity would have to.
 func (l *Limit) Cause() Cause {
-	isYoung := func(h limits.Holder) bool { return h.Age < idlePermitAge }
+	isYoung := func(h limitadmin.Holder) bool { return h.Age < idlePermitAge }
 	mayBeIdle := l.Kind == limits.Queue && l.Waiters == 0 && slices.ContainsFunc(l.Holders, isYoung)
 	betweenDebts := l.TokensLeft < l.Effective.TokensPerMinute/60 && l.Effective.TokensPerMinute > 0
 	switch {

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 )
 
 const (
@@ -55,9 +56,9 @@ func NewReading(all []Limit) Reading {
 
 // LimitReader reads the limits for screens, and only when a screen asks for them. It is safe for concurrent use.
 type LimitReader struct {
-	List      func(context.Context) ([]limits.Status, error) // lists the limits; if nil, there are none
-	Temporal  *TrackedSource                                 // supplies the backlogs; may be nil
-	Namespace string                                         // the Temporal namespace; "" if unknown
+	List      func(context.Context) ([]limitadmin.Status, error) // lists the limits; if nil, there are none
+	Temporal  *TrackedSource                                     // supplies the backlogs; may be nil
+	Namespace string                                             // the Temporal namespace; "" if unknown
 
 	mu       sync.Mutex
 	last     Reading
@@ -122,7 +123,7 @@ func (r *LimitReader) refresh() {
 
 // WithBacklogs returns all limits, and the first error. It adds the backlog to each queue limit for which Temporal
 // responds. temporal may be nil.
-func WithBacklogs(ctx context.Context, listed []limits.Status, temporal *TrackedSource, namespace string) ([]Limit, error) {
+func WithBacklogs(ctx context.Context, listed []limitadmin.Status, temporal *TrackedSource, namespace string) ([]Limit, error) {
 	all := make([]Limit, len(listed))
 	var queries errgroup.Group
 	queries.SetLimit(parallelQueries)

@@ -8,17 +8,18 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
 // fullQueue returns the limit "models", whose 2 permits are in use and whose 120 waiting tasks start at 60 a minute.
 func fullQueue(change func(*Limit)) Limit {
 	values := limits.Values{Concurrency: 2}
-	l := Limit{Status: limits.Status{
+	l := Limit{Status: limitadmin.Status{
 		ID: limits.ID{Kind: limits.Queue, Name: "models"}, Base: values, Effective: values, StartsPerMinute: 60,
-		Workers: []limits.Worker{{Process: "a/1", Base: values}}, Holders: make([]limits.Holder, 2),
+		Workers: []limitadmin.Worker{{Process: "a/1", Base: values}}, Holders: make([]limitadmin.Holder, 2),
 	}}
-	l.addBacklog(limits.Backlog{Count: 120})
+	l.addBacklog(limitadmin.Backlog{Count: 120})
 	change(&l)
 	return l
 }
@@ -27,7 +28,7 @@ func stoppedBy(reason limits.Reason, d time.Duration) func(*Limit) {
 	return func(l *Limit) { l.Reason, l.NotBefore = reason, time.Now().Add(d) }
 }
 
-func pausedByKim(l *Limit) { l.Reason, l.Pause = limits.Paused, &limits.Override{By: "kim"} }
+func pausedByKim(l *Limit) { l.Reason, l.Pause = limits.Paused, &limitadmin.Override{By: "kim"} }
 
 func unserved(l *Limit) { l.Workers, l.LastSeen = nil, time.Now() }
 
@@ -117,7 +118,7 @@ func TestConditions_of_a_workflow(t *testing.T) {
 
 func TestConditions_read_no_limits_for_a_task_that_was_just_scheduled(t *testing.T) {
 	t.Parallel()
-	reader := &LimitReader{List: func(context.Context) ([]limits.Status, error) {
+	reader := &LimitReader{List: func(context.Context) ([]limitadmin.Status, error) {
 		t.Error("the limits were read")
 		return nil, nil
 	}}
@@ -131,7 +132,7 @@ func TestConditions_read_no_limits_for_a_task_that_was_just_scheduled(t *testing
 func TestLimit_an_idle_poll_does_not_fill_it(t *testing.T) {
 	t.Parallel()
 	for age, want := range map[time.Duration]Cause{time.Second: "", time.Minute: Full} {
-		l := fullQueue(func(l *Limit) { l.Waiters, l.Holders = 0, []limits.Holder{{Age: age}, {Age: time.Hour}} })
+		l := fullQueue(func(l *Limit) { l.Waiters, l.Holders = 0, []limitadmin.Holder{{Age: age}, {Age: time.Hour}} })
 		if got := l.Cause(); got != want {
 			t.Errorf("a permit of %s: got the cause %q; want %q", age, got, want)
 		}
@@ -144,7 +145,7 @@ func TestLimit_warns_of_workers_that_disagree(t *testing.T) {
 	if got := l.Warnings(); len(got) > 0 {
 		t.Errorf("got %q; want no warning", got)
 	}
-	l.Workers = append(l.Workers, limits.Worker{Process: "b/2", Base: limits.Values{Concurrency: 20, TokensPerMinute: 500}})
+	l.Workers = append(l.Workers, limitadmin.Worker{Process: "b/2", Base: limits.Values{Concurrency: 20, TokensPerMinute: 500}})
 	if got := l.Warnings(); len(got) != 1 || !strings.Contains(got[0], "2 permits on a/1; 20 permits and 500 tokens/min on b/2") {
 		t.Errorf("got %q; want both values with their workers", got)
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
-	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -45,12 +45,12 @@ func (t *TrackedSource) Run(ctx context.Context, workflowID string) (notifier.Ev
 
 // DescribeBacklog returns the backlog of a task queue. If the program has its own source, which has only the method
 // Backlog, the result has only Count and Age.
-func (t *TrackedSource) DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limits.Backlog, error) {
-	if source, ok := t.TemporalSource.(private.Owner[limits.Describer]); ok {
+func (t *TrackedSource) DescribeBacklog(ctx context.Context, namespace, taskQueue string) (limitadmin.Backlog, error) {
+	if source, ok := t.TemporalSource.(private.Owner[limitadmin.Describer]); ok {
 		return private.Of(source)(ctx, namespace, taskQueue)
 	}
 	count, age, err := t.Backlog(ctx, namespace, taskQueue)
-	return limits.Backlog{Count: count, Age: age}, err
+	return limitadmin.Backlog{Count: count, Age: age}, err
 }
 
 func (t *TrackedSource) remember(ctx context.Context, err error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/keys"
-	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -91,15 +91,15 @@ func (e *erasure) removeFromLockMasters(ctx context.Context, found *inventory, t
 }
 
 func (e *erasure) removeOverrides(ctx context.Context, t *tenant) error {
-	admin := limits.NewAdmin(e.Redis, e.Space)
+	admin := limitadmin.NewAdmin(e.Redis, e.Space)
 	all, err := admin.List(ctx)
 	if err != nil {
 		return err
 	}
-	overridden := slices.DeleteFunc(all, func(l limits.Status) bool {
+	overridden := slices.DeleteFunc(all, func(l limitadmin.Status) bool {
 		return !t.owns(l.Name) || l.Concurrency == nil && l.TokensPerMinute == nil && l.Pause == nil
 	})
-	return inBatches(e, kindOverrides, overridden, func(part []limits.Status) error {
+	return inBatches(e, kindOverrides, overridden, func(part []limitadmin.Status) error {
 		for _, limit := range part {
 			if _, err := admin.Reset(ctx, limit.ID); err != nil {
 				return err

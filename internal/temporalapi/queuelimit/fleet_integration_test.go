@@ -24,6 +24,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 	"github.com/compozy/temporal-redis/internal/temporalapi/queuelimit"
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -38,7 +39,7 @@ const testTimeout = time.Minute
 var (
 	temporalAddr string
 	noLog        = slog.New(slog.DiscardHandler)
-	alex         = limits.Change{By: "alex"}
+	alex         = limitadmin.Change{By: "alex"}
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Check(func() int { return runWithTemporal(m) })) }
@@ -63,7 +64,7 @@ type fleet struct {
 	redis    func() redis.UniversalClient
 	masters  []*redistest.Server // for the permits; none: the main Redis
 	temporal client.Client
-	admin    *limits.Admin
+	admin    *limitadmin.Admin
 	operator *locking.Manager
 
 	code             func(ctx context.Context) // of the activity; by default it waits for finish
@@ -97,7 +98,7 @@ func newFleetOn(tb testing.TB, concurrency int, connect func() redis.UniversalCl
 	f.temporal, err = client.Dial(client.Options{HostPort: temporalAddr, ConnectionOptions: devserver.Connection(), Logger: log.NewStructuredLogger(noLog)})
 	f.must(err)
 	tb.Cleanup(f.temporal.Close)
-	f.admin = limits.NewAdmin(connect(), f.space)
+	f.admin = limitadmin.NewAdmin(connect(), f.space)
 	f.operator = f.newLocks()
 	return f
 }

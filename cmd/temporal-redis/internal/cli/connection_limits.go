@@ -8,6 +8,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -31,12 +32,12 @@ type ListFunc = func(context.Context) ([]worker.LimitStatus, error)
 
 // ReadLimitReports reads the state of limits, and the waiters that workers have reported for locks, from the main
 // Redis. Unlike Plugin.Limits, it needs no lock master.
-func ReadLimitReports(ctx context.Context, plugin *worker.Plugin, only ...limits.ID) ([]limits.Status, error) {
+func ReadLimitReports(ctx context.Context, plugin *worker.Plugin, only ...limits.ID) ([]limitadmin.Status, error) {
 	redisClient, space, err := RedisAndKeys(ctx, plugin)
 	if err != nil {
 		return nil, err
 	}
-	return limits.NewAdmin(redisClient, space).List(ctx, only...)
+	return limitadmin.NewAdmin(redisClient, space).List(ctx, only...)
 }
 
 // RedisAndKeys returns the client of the plugin's main Redis, and the names of its keys.

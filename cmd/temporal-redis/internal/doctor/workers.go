@@ -19,6 +19,7 @@ import (
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -32,14 +33,14 @@ func checkQueueLimit(ctx context.Context, d *doctorCommand, env cli.Lookup) {
 	c := d.Connection
 	c.ReadsLocks = true
 	_ = c.WithPlugin(ctx, cli.Streams{Out: io.Discard, Err: io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
-		isOfQueue := func(l limits.Status) bool {
+		isOfQueue := func(l limitadmin.Status) bool {
 			return l.Kind == worker.QueueLimit && l.Name == d.queue && len(l.Workers) > 0
 		}
 		reported, err := cli.ReadLimitReports(ctx, plugin, cli.IDsOf(d.queue)...)
 		if !slices.ContainsFunc(reported, isOfQueue) { // the queue has no limit, so skip the slow scan of the lock masters
 			return err
 		}
-		all, err := plugin.Limits(limits.WithOnly(ctx, limits.ID{Kind: limits.Queue, Name: d.queue}))
+		all, err := plugin.Limits(limitadmin.WithOnly(ctx, limits.ID{Kind: limits.Queue, Name: d.queue}))
 		if i := slices.IndexFunc(all, isOfQueue); i >= 0 {
 			d.limit = &view.Limit{Status: all[i]}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -16,20 +17,20 @@ import (
 
 // unknownLimit returns the warning for a limit name that no worker uses, with a hint at the most likely mistake. listed
 // are the namespace's limits.
-func unknownLimit(name string, targets []worker.LimitID, listed []limits.Status, namespace string) string {
-	others := slices.DeleteFunc(slices.Clone(listed), func(l limits.Status) bool {
+func unknownLimit(name string, targets []worker.LimitID, listed []limitadmin.Status, namespace string) string {
+	others := slices.DeleteFunc(slices.Clone(listed), func(l limitadmin.Status) bool {
 		isOnlyOverridden := len(l.Workers) == 0 && l.LastSeen.IsZero()
 		return isOnlyOverridden || slices.Contains(targets, l.ID)
 	})
 	text := fmt.Sprintf("no worker uses %s in the namespace %s.", cli.Quoted(name), cli.Quoted(namespace))
 	switch {
-	case slices.ContainsFunc(listed, func(l limits.Status) bool { return !l.LastSeen.IsZero() && slices.Contains(targets, l.ID) }):
+	case slices.ContainsFunc(listed, func(l limitadmin.Status) bool { return !l.LastSeen.IsZero() && slices.Contains(targets, l.ID) }):
 		return text + " Its workers have stopped."
 	case len(others) == 0:
 		return text + " Check --temporal-namespace and --namespace."
 	}
 
-	nearest := slices.MinFunc(others, func(a, b limits.Status) int { return editDistance(name, a.Name) - editDistance(name, b.Name) })
+	nearest := slices.MinFunc(others, func(a, b limitadmin.Status) int { return editDistance(name, a.Name) - editDistance(name, b.Name) })
 	if nearest.Name == name {
 		return fmt.Sprintf("%s has --kind %s in the namespace %s, and no worker uses it with --kind %s.",
 			cli.Quoted(name), nearest.Kind, cli.Quoted(namespace), targets[0].Kind)
@@ -73,8 +74,8 @@ func warnOfDeepCuts(s cli.Streams, from limits.Values, to worker.Limit) {
 
 // followUps returns a sentence for each earlier override that will apply again when a temporary override of the limit
 // expires.
-func followUps(l limits.Status) (lines []string) {
-	describe := func(what string, o *limits.Override) {
+func followUps(l limitadmin.Status) (lines []string) {
+	describe := func(what string, o *limitadmin.Override) {
 		if o != nil && o.Then != nil {
 			lines = append(lines, fmt.Sprintf("After %s, the earlier override of %s applies again: %d, by %s.",
 				o.Until.Sub(o.At), what, o.Then.Value, cli.Quoted(o.Then.By)))
@@ -87,7 +88,7 @@ func followUps(l limits.Status) (lines []string) {
 
 // hasLongerPause reports whether the operator's pause had no effect, because a longer pause is in force. asked is the
 // requested duration, or 0 for an indefinite pause.
-func hasLongerPause(l limits.Status, asked time.Duration) bool {
+func hasLongerPause(l limitadmin.Status, asked time.Duration) bool {
 	return asked > 0 && l.Pause != nil && l.Pause.Until.Sub(l.Pause.At) != asked.Truncate(time.Millisecond)
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/accounts"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -38,7 +39,7 @@ type changeCommand struct {
 	// findsAccounts is set for resume, for which the name may also refer to a provider's account.
 	findsAccounts bool
 	// advise, if set, adds remarks on a limit after its change.
-	advise func(cli.Streams, limits.Status)
+	advise func(cli.Streams, limitadmin.Status)
 }
 
 const budgetScope = "Only a task queue has a token budget. A limit of WithLimit, such as a tenant's, has only a concurrency."
@@ -63,7 +64,7 @@ func setLimit(s cli.Streams, env cli.Lookup) *cobra.Command {
 	c.apply = func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
 		return "overrode", plugin.SetLimit(ctx, id, c.to, c.change())
 	}
-	c.advise = func(s cli.Streams, l limits.Status) {
+	c.advise = func(s cli.Streams, l limitadmin.Status) {
 		if lines := followUps(l); len(lines) > 0 {
 			_ = cli.WriteText(s.Err, strings.Join(lines, " "))
 		}
@@ -95,7 +96,7 @@ func pauseLimit(s cli.Streams, env cli.Lookup) *cobra.Command {
 	c.apply = func(ctx context.Context, plugin *worker.Plugin, id worker.LimitID) (string, error) {
 		return "paused", plugin.PauseLimit(ctx, id, c.change())
 	}
-	c.advise = func(s cli.Streams, l limits.Status) {
+	c.advise = func(s cli.Streams, l limitadmin.Status) {
 		if hasLongerPause(l, c.duration) {
 			cli.Warn(s, "the longer pause by %s stays. To shorten it, use limits resume first.", cli.Quoted(l.Pause.By))
 		}
@@ -129,7 +130,7 @@ func resumeLimit(s cli.Streams, env cli.Lookup) *cobra.Command {
 		changed, err := plugin.ResumeLimit(ctx, id, options)
 		return verbIf(changed, "resumed"), err
 	}
-	c.advise = func(s cli.Streams, l limits.Status) {
+	c.advise = func(s cli.Streams, l limitadmin.Status) {
 		if !options.Clear && l.Reason != limits.Open {
 			cli.Warn(s, "a backoff or debt still lets nothing start. To end that too, add --clear.")
 		}
@@ -236,8 +237,8 @@ func (c *changeCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup) 
 			return err
 		}
 
-		after, listErr := limitsWithProgress(limits.WithOnly(ctx, targets...), s, plugin, "the change is stored; scanning Redis for holders")
-		after = slices.DeleteFunc(after, func(l limits.Status) bool { return !slices.Contains(targets, l.ID) })
+		after, listErr := limitsWithProgress(limitadmin.WithOnly(ctx, targets...), s, plugin, "the change is stored; scanning Redis for holders")
+		after = slices.DeleteFunc(after, func(l limitadmin.Status) bool { return !slices.Contains(targets, l.ID) })
 		c.warnOfMistakes(s, targets, before, after, c.KeyNamespace(env))
 		if len(changes) == 0 {
 			changes = []string{cli.Quoted(c.name) + " " + c.nothingToUndo}
@@ -258,12 +259,12 @@ func (c *changeCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup) 
 
 // readCandidates returns the limits and accounts that the name stands for. If no worker uses such a limit, it adds all
 // other limits, so that the warning can suggest a similar name.
-func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugin) ([]limits.Status, error) {
+func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugin) ([]limitadmin.Status, error) {
 	listed, err := cli.ReadLimitReports(ctx, plugin, cli.IDsOf(c.name)...)
 	if err == nil && !slices.ContainsFunc(listed, isUsedLimit) {
 		listed, err = cli.ReadLimitReports(ctx, plugin)
 	}
-	listed = slices.DeleteFunc(listed, func(l limits.Status) bool { return l.Kind == limits.Lock })
+	listed = slices.DeleteFunc(listed, func(l limitadmin.Status) bool { return l.Kind == limits.Lock })
 	if err != nil || !c.findsAccounts {
 		return listed, err
 	}
@@ -276,14 +277,14 @@ func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugi
 		return listed, nil
 	}
 	for _, account := range found {
-		listed = append(listed, limits.Status{ID: worker.LimitID{Kind: worker.ProviderAccount, Name: account.Name}})
+		listed = append(listed, limitadmin.Status{ID: worker.LimitID{Kind: worker.ProviderAccount, Name: account.Name}})
 	}
 	return listed, err
 }
 
 // targets returns the limits that the name stands for, among the candidates. A name that is not in use stands for both
 // a queue limit and a limit of WithLimit, so that the change applies to whichever a worker starts to use.
-func (c *changeCommand) targets(candidates []limits.Status) ([]worker.LimitID, error) {
+func (c *changeCommand) targets(candidates []limitadmin.Status) ([]worker.LimitID, error) {
 	var used, ofProviders []worker.LimitID
 	for _, l := range candidates {
 		if l.Kind == worker.ProviderAccount {
@@ -338,8 +339,8 @@ func (c *changeCommand) report(s cli.Streams, changes []string, namespace string
 
 // warnOfMistakes warns if a change is probably not what the operator meant. before has the candidates as they were
 // before the change, and after has the changed limits.
-func (c *changeCommand) warnOfMistakes(s cli.Streams, targets []worker.LimitID, before, after []limits.Status, namespace string) {
-	isInUse := func(l limits.Status) bool {
+func (c *changeCommand) warnOfMistakes(s cli.Streams, targets []worker.LimitID, before, after []limitadmin.Status, namespace string) {
+	isInUse := func(l limitadmin.Status) bool {
 		return slices.Contains(targets, l.ID) && (len(l.Workers)+len(l.Holders) > 0 || l.Kind == worker.ProviderAccount)
 	}
 	if !slices.ContainsFunc(before, isInUse) && !slices.ContainsFunc(after, isInUse) {
@@ -355,7 +356,7 @@ func (c *changeCommand) warnOfMistakes(s cli.Streams, targets []worker.LimitID, 
 	}
 }
 
-func isUsedLimit(l limits.Status) bool { return l.Kind != limits.Lock && len(l.Workers) > 0 }
+func isUsedLimit(l limitadmin.Status) bool { return l.Kind != limits.Lock && len(l.Workers) > 0 }
 
 func describeLimit(id worker.LimitID) string {
 	switch id.Kind {

@@ -3,7 +3,7 @@ package limits
 import (
 	"time"
 
-	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 )
 
@@ -86,7 +86,7 @@ func limitLines(views []view.Limit, now time.Time) []limitLine {
 		if v.Account != nil {
 			line.Cause = v.Account.Cause
 			for _, b := range v.Account.Buckets {
-				line.Buckets = append(line.Buckets, bucketLine{b.Name, b.Left, b.Size, b.PerMinute, limits.ResetOf(b)})
+				line.Buckets = append(line.Buckets, bucketLine{b.Name, b.Left, b.Size, b.PerMinute, limitadmin.ResetOf(b)})
 			}
 		}
 		if v.Effective.TokensPerMinute > 0 {
@@ -105,7 +105,7 @@ func limitLines(views []view.Limit, now time.Time) []limitLine {
 	return lines
 }
 
-func overrideLineOf(o *limits.Override) *overrideLine {
+func overrideLineOf(o *limitadmin.Override) *overrideLine {
 	if o == nil {
 		return nil
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -73,7 +74,7 @@ func (c *limitsCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup) 
 // prints the limits that workers have reported, and later the additional limits that the scan finds.
 func (c *limitsCommand) listInSteps(ctx context.Context, s cli.Streams, env cli.Lookup, plugin *worker.Plugin) error {
 	ctx, watcher := cli.WatchScan(ctx)
-	preview := limits.NewPreview(plugin.Limits)
+	preview := limitadmin.NewPreview(plugin.Limits)
 	first, err := preview.List(ctx)
 	if err != nil {
 		return err
@@ -106,19 +107,19 @@ func (c *limitsCommand) listInSteps(ctx context.Context, s cli.Streams, env cli.
 // addedByScan returns the limits to print after the scan. first is the list that was printed before the scan, and all
 // is the complete list. A limit is returned if first lacks it, or if the scan has found additional holders, whose
 // permit numbers are above the limit's current size.
-func addedByScan(first, all []limits.Status) []limits.Status {
+func addedByScan(first, all []limitadmin.Status) []limitadmin.Status {
 	maxHolders := make(map[limits.ID]int)
 	for _, l := range first {
 		maxHolders[l.ID] = max(len(l.Holders), l.Effective.Concurrency)
 	}
-	return slices.DeleteFunc(all, func(l limits.Status) bool {
+	return slices.DeleteFunc(all, func(l limitadmin.Status) bool {
 		holders, isShown := maxHolders[l.ID]
 		return isShown && len(l.Holders) <= holders
 	})
 }
 
 // showAll prints all limits of the namespace.
-func (c *limitsCommand) showAll(ctx context.Context, s cli.Streams, env cli.Lookup, all []limits.Status) error {
+func (c *limitsCommand) showAll(ctx context.Context, s cli.Streams, env cli.Lookup, all []limitadmin.Status) error {
 	if len(all) == 0 {
 		cli.WarnOfWrongPrefix(ctx, s, env, &c.Connection)
 	}
@@ -184,7 +185,7 @@ func (c *limitsCommand) show(ctx context.Context, s cli.Streams, listed []worker
 
 // limitsWithProgress calls Plugin.Limits. If its scan of Redis takes long and standard error is a terminal, it shows
 // label and the scan's progress there.
-func limitsWithProgress(ctx context.Context, s cli.Streams, plugin *worker.Plugin, label string) (all []limits.Status, err error) {
+func limitsWithProgress(ctx context.Context, s cli.Streams, plugin *worker.Plugin, label string) (all []limitadmin.Status, err error) {
 	ctx, watcher := cli.WatchScan(ctx)
 	err = watcher.Await(ctx, s, label, func() error {
 		all, err = plugin.Limits(ctx)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
-	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/screen/view"
 )
 
@@ -134,7 +134,7 @@ func notesOfLimit(l *view.Limit, now time.Time) (notes []string) {
 	case len(l.Workers) == 0 && len(l.Holders) == 0:
 		notes = append(notes, "no worker uses it now")
 	}
-	origin := func(o *limits.Override) string {
+	origin := func(o *limitadmin.Override) string {
 		text := fmt.Sprintf("by %s at %s, until %s", cli.Quoted(o.By), clockTime(o.At, now), clockTime(o.Until, now))
 		switch {
 		case o.Then == nil:
@@ -184,7 +184,7 @@ func notesOfAccount(l *view.Limit, now time.Time) (notes []string) {
 	var left []string
 	for _, b := range l.Account.Buckets {
 		amount := fmt.Sprintf("%s of %s %s", cli.Compact(float64(max(b.Left, 0))), cli.Compact(float64(b.Size)), cli.Quoted(b.Name))
-		if reset := limits.ResetOf(b); !reset.IsZero() {
+		if reset := limitadmin.ResetOf(b); !reset.IsZero() {
 			notes = append(notes, amount+" left, reset at "+clockTime(reset, now))
 		} else {
 			left = append(left, amount)
@@ -198,7 +198,7 @@ func notesOfAccount(l *view.Limit, now time.Time) (notes []string) {
 
 // whyRequestsWait returns a note that explains why the account's requests wait. a.Cause may be just the name of one of
 // the provider's rate limits, which is then expanded into a phrase.
-func whyRequestsWait(a *limits.AccountStatus) string {
+func whyRequestsWait(a *limitadmin.AccountStatus) string {
 	for _, b := range a.Buckets {
 		if b.Name == a.Cause {
 			return "waiting for room in the provider's limit on " + cli.Quoted(b.Name)

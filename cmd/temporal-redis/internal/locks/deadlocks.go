@@ -14,6 +14,7 @@ import (
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/deadlock"
 	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -21,7 +22,7 @@ import (
 // holders are waiting for themselves. It skips holders that cannot be part of a deadlock: if the first holder of a full
 // limit can finish, the other holders need no lookup.
 type deadlockSearch struct {
-	overrides       map[deadlock.Name]limits.Status             // the limits whose size an operator has set
+	overrides       map[deadlock.Name]limitadmin.Status         // the limits whose size an operator has set
 	activitiesByRun map[string]func() (familyActivities, error) // each function queries Temporal only once, because a run may have many holds
 
 	mu sync.Mutex
@@ -35,10 +36,10 @@ type deadlockSearch struct {
 // findDeadlocks returns the deadlocks among the holds whose runs are known. It continues after a failed lookup, and
 // also returns the first error.
 func findDeadlocks(
-	ctx context.Context, reader *waitReader, held []locking.Held, reports []limits.Status, runs map[string]runState,
+	ctx context.Context, reader *waitReader, held []locking.Held, reports []limitadmin.Status, runs map[string]runState,
 ) ([]deadlock.Group, error) {
 	s := deadlockSearch{
-		overrides:       make(map[deadlock.Name]limits.Status),
+		overrides:       make(map[deadlock.Name]limitadmin.Status),
 		activitiesByRun: make(map[string]func() (familyActivities, error)),
 		blocksBelow:     make(map[deadlock.Name]int),
 		hasWaiters:      make(map[deadlock.Name]bool),
@@ -116,7 +117,7 @@ func (s *deadlockSearch) add(h locking.Held, waits []deadlock.Wait) {
 	for _, w := range waits {
 		mayBlock := w.Permits < s.blocksBelow[w.Name]
 		if report, isSet := s.overrides[w.Name]; isSet {
-			w.Permits, w.Highest, mayBlock = report.Effective.Concurrency, limits.HighestPermit(report), true
+			w.Permits, w.Highest, mayBlock = report.Effective.Concurrency, limitadmin.HighestPermit(report), true
 		}
 		if mayBlock {
 			hold.Waits = append(hold.Waits, w)

@@ -9,6 +9,7 @@ import (
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/locking"
 )
 
@@ -18,7 +19,7 @@ type lockFinder func(context.Context, cli.Streams, lockSource) ([]locking.Held, 
 // lockSource gives a lockFinder access to the lock masters and to the workers' reports.
 type lockSource struct {
 	manager *locking.Manager
-	reports func() []limits.Status // returns the workers' reports, and blocks until they have been read
+	reports func() []limitadmin.Status // returns the workers' reports, and blocks until they have been read
 }
 
 // read reads locks and permits without a scan.
@@ -71,7 +72,7 @@ func showContended(ctx context.Context, out io.Writer, source lockSource) {
 		case report.Kind == limits.Lock: // workers report only locks with waiters
 			names[locklist.Name{Resource: report.Name}] = true
 		case report.Kind == limits.Named && report.Waiters > 0:
-			names.AddPermitsUpTo(locklist.Name{Resource: report.Name, Permit: limits.HighestPermit(report)})
+			names.AddPermitsUpTo(locklist.Name{Resource: report.Name, Permit: limitadmin.HighestPermit(report)})
 		}
 	}
 	held, _ := source.read(ctx, names)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -135,8 +136,8 @@ const maxReportAge = 5 * time.Second
 // lockListing holds the data about locks and permits that the command has read from Redis.
 type lockListing struct {
 	held     []locking.Held
-	grantsIn []time.Duration // for each master, the time until it grants locks again after a restart
-	reports  []limits.Status // what the workers report; empty if that cannot be read
+	grantsIn []time.Duration     // for each master, the time until it grants locks again after a restart
+	reports  []limitadmin.Status // what the workers report; empty if that cannot be read
 }
 
 // read reads the locks, the workers' reports and the masters' quarantines. It sends its requests concurrently, so that
@@ -152,7 +153,7 @@ func (c *locksCommand) read(ctx context.Context, s cli.Streams, env cli.Lookup, 
 		}
 		// Errors in reading the reports and the quarantines are ignored, so that a Redis user who is only allowed to list
 		// locks still gets the list.
-		source := lockSource{manager: manager, reports: sync.OnceValue(func() []limits.Status { return optionalReports(ctx, plugin, c.only) })}
+		source := lockSource{manager: manager, reports: sync.OnceValue(func() []limitadmin.Status { return optionalReports(ctx, plugin, c.only) })}
 		var optional sync.WaitGroup
 		optional.Go(func() { list.grantsIn, _ = manager.GrantsIn(ctx) })
 		optional.Go(func() { source.reports() })
@@ -173,7 +174,7 @@ func (c *locksCommand) read(ctx context.Context, s cli.Streams, env cli.Lookup, 
 }
 
 // optionalReports returns the workers' reports, or none if they cannot be read within reportsTimeout.
-func optionalReports(ctx context.Context, plugin *worker.Plugin, only []limits.ID) []limits.Status {
+func optionalReports(ctx context.Context, plugin *worker.Plugin, only []limits.ID) []limitadmin.Status {
 	ctx, cancel := context.WithTimeout(ctx, reportsTimeout)
 	defer cancel()
 	reports, _ := cli.ReadLimitReports(ctx, plugin, only...)
@@ -183,7 +184,7 @@ func optionalReports(ctx context.Context, plugin *worker.Plugin, only []limits.I
 // addReportedWaiters sets Held.Waiters to the count that workers report, if that is higher. Neither count is complete.
 // The lock masters see only the waiters that are blocked in Redis at this moment. The reports also include activities
 // that are queued inside a worker or were requeued, but not the waiters of programs without the plugin.
-func addReportedWaiters(held []locking.Held, reports []limits.Status) {
+func addReportedWaiters(held []locking.Held, reports []limitadmin.Status) {
 	waiters := make(map[limits.ID]int)
 	for _, report := range reports {
 		waiters[report.ID] = report.Waiters

@@ -18,7 +18,7 @@ import (
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/deadlock"
 	"github.com/compozy/temporal-redis/internal/bridge/private"
-	"github.com/compozy/temporal-redis/internal/limits"
+	"github.com/compozy/temporal-redis/internal/limits/limitadmin"
 	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/locking"
 	"github.com/compozy/temporal-redis/worker"
@@ -40,7 +40,7 @@ type holdFindings struct {
 
 // inspect looks up the runs of holds, and searches for deadlocks. If Redis fails, it returns that error together with
 // what it has found. Errors of Temporal are in holdFindings.lookupErr.
-func (i holdInspector) inspect(ctx context.Context, held []locking.Held, reports []limits.Status) (holdFindings, error) {
+func (i holdInspector) inspect(ctx context.Context, held []locking.Held, reports []limitadmin.Status) (holdFindings, error) {
 	events, err := i.plugin.Subscriber(ctx)
 	if err != nil {
 		return holdFindings{}, err

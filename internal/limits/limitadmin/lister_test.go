@@ -1,4 +1,4 @@
-package limits
+package limitadmin
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/bridge/locklist"
+	"github.com/compozy/temporal-redis/internal/limits"
 )
 
 // listedRedis has the limit "busy", which a worker reports, and "asleep", which only a scan finds.
@@ -24,7 +25,7 @@ type listedRedis struct {
 	scanner  Scanner
 }
 
-func namedID(name string) ID { return ID{Kind: Named, Name: name} }
+func namedID(name string) limits.ID { return limits.ID{Kind: limits.Named, Name: name} }
 
 func newListedRedis(scanTime time.Duration) *listedRedis {
 	r := &listedRedis{scanTime: scanTime, held: []Permit{{ID: namedID("asleep"), Number: 3, Concurrency: 5}}}
@@ -34,12 +35,12 @@ func newListedRedis(scanTime time.Duration) *listedRedis {
 
 // addReported adds a limit whose last permit is held.
 func (r *listedRedis) addReported(name string, size int) {
-	r.reported = append(r.reported, Status{ID: namedID(name), Workers: []Worker{{}}, Base: Values{Concurrency: size}})
+	r.reported = append(r.reported, Status{ID: namedID(name), Workers: []Worker{{}}, Base: limits.Values{Concurrency: size}})
 	r.held = append(r.held, Permit{ID: namedID(name), Number: size, Concurrency: size})
 }
 
 func (r *listedRedis) list(ctx context.Context) ([]Status, error) {
-	reports := func(_ context.Context, only ...ID) ([]Status, error) {
+	reports := func(_ context.Context, only ...limits.ID) ([]Status, error) {
 		return slices.DeleteFunc(slices.Clone(r.reported), func(s Status) bool { return only != nil && !slices.Contains(only, s.ID) }), nil
 	}
 	return Lister{Reports: reports, Permits: r.permits, Scanner: &r.scanner}.List(ctx)

@@ -1,4 +1,4 @@
-package limits
+package limitadmin
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 	"github.com/compozy/temporal-redis/internal/keys"
+	"github.com/compozy/temporal-redis/internal/limits"
 )
 
 const (
@@ -24,6 +25,9 @@ const (
 	// keysPerTrip is the number of values that List reads in one pipeline. A report of 1,000 names has about 100 KB.
 	keysPerTrip = 50
 )
+
+// ErrInvalid is wrapped by errors about arguments.
+var ErrInvalid = errors.New("invalid argument")
 
 // Admin lists and changes limits for operators. List needs only TIME, GET and ZRANGEBYSCORE. A change also needs WATCH,
 // UNWATCH, MULTI, EXEC, SET and DEL, so Redis denies it to a user that may only read. Errors wrap ErrInvalid, or come
@@ -54,10 +58,10 @@ func (c Change) check() error {
 	return nil
 }
 
-func (c Change) setting(value int, now millis) setting {
-	s := setting{Value: value, By: c.By, At: now}
+func (c Change) setting(value int, now limits.Millis) limits.Setting {
+	s := limits.Setting{Value: value, By: c.By, At: now}
 	if c.For > 0 {
-		s.Until = now + millis(c.For.Milliseconds())
+		s.Until = now + limits.Millis(c.For.Milliseconds())
 	}
 	return s
 }
@@ -65,11 +69,11 @@ func (c Change) setting(value int, now millis) setting {
 // Set overrides a limit with the nonzero fields of to. For a zero field, any earlier override stays in place, and so
 // does a pause. When a temporary override expires, the earlier override applies again unless it has expired too. Set
 // also works for a limit that no worker uses yet.
-func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
+func (a *Admin) Set(ctx context.Context, id limits.ID, to limits.Values, c Change) error {
 	if err := errors.Join(checkID(id), checkOverride(id, to), c.check()); err != nil {
 		return fmt.Errorf("limits: set: %w", err)
 	}
-	reports, err := a.readReports(ctx, []ID{id})
+	reports, err := a.readReports(ctx, []limits.ID{id})
 	if err != nil {
 		return wrap("set", err)
 	}
@@ -78,38 +82,38 @@ func (a *Admin) Set(ctx context.Context, id ID, to Values, c Change) error {
 		highestBase = max(highestBase, r.Limits[id.String()].Base.Concurrency)
 	}
 
-	return a.update(ctx, "set", id, func(o *override, now millis) {
+	return a.update(ctx, "set", id, func(o *limits.Settings, now limits.Millis) {
 		if to.Concurrency > 0 {
-			o.setConcurrency(c.setting(to.Concurrency, now), highestBase)
+			setConcurrency(o, c.setting(to.Concurrency, now), highestBase)
 		}
 		if to.TokensPerMinute > 0 {
-			o.Tokens = c.setting(to.TokensPerMinute, now).over(o.Tokens)
+			o.Tokens = over(c.setting(to.TokensPerMinute, now), o.Tokens)
 		}
 	})
 }
 
 // Pause keeps activities from starting under a limit. It never shortens an earlier pause.
-func (a *Admin) Pause(ctx context.Context, id ID, c Change) error {
+func (a *Admin) Pause(ctx context.Context, id limits.ID, c Change) error {
 	if err := errors.Join(checkID(id), c.check()); err != nil {
 		return fmt.Errorf("limits: pause: %w", err)
 	}
-	return a.update(ctx, "pause", id, func(o *override, now millis) { o.pause(c.setting(0, now)) })
+	return a.update(ctx, "pause", id, func(o *limits.Settings, now limits.Millis) { pause(o, c.setting(0, now)) })
 }
 
 // Resume ends the pause of a limit, and reports whether it had one. Its overrides stay.
-func (a *Admin) Resume(ctx context.Context, id ID) (had bool, err error) {
+func (a *Admin) Resume(ctx context.Context, id limits.ID) (had bool, err error) {
 	if err := checkID(id); err != nil {
 		return false, fmt.Errorf("limits: resume: %w", err)
 	}
-	err = a.update(ctx, "resume", id, func(o *override, now millis) {
-		had = o.Pause.appliesAt(now)
-		o.Pause = setting{}
+	err = a.update(ctx, "resume", id, func(o *limits.Settings, now limits.Millis) {
+		had = o.Pause.AppliesAt(now)
+		o.Pause = limits.Setting{}
 	})
 	return had && err == nil, err
 }
 
 // Clear ends the backoff of a limit and the debt of its budget, and reports whether it had either.
-func (a *Admin) Clear(ctx context.Context, id ID) (had bool, err error) {
+func (a *Admin) Clear(ctx context.Context, id limits.ID) (had bool, err error) {
 	if err := checkID(id); err != nil {
 		return false, fmt.Errorf("limits: clear: %w", err)
 	}
@@ -117,18 +121,18 @@ func (a *Admin) Clear(ctx context.Context, id ID) (had bool, err error) {
 	defer cancel()
 	key, budgetKey := a.space.LimitBackoffs(), a.space.LimitBudget(id.Name)
 	var paidAt string
-	if id.Kind == Queue {
+	if id.Kind == limits.Queue {
 		if paidAt, err = valueOf(a.client.Get(ctx, budgetKey)); err != nil {
 			return false, wrap("clear", err)
 		}
 	}
 
-	err = a.transact(ctx, key, func(pipe redis.Pipeliner, stored string, now millis) {
-		backoffs := parseTable[millis](stored)
-		inDebt := parseMicros(paidAt).After(now.time())
-		had = inDebt || backoffs.entries[id.String()] > now
-		delete(backoffs.entries, id.String())
-		pipe.Set(ctx, key, backoffs.text(), MaxDelay)
+	err = a.transact(ctx, key, func(pipe redis.Pipeliner, stored string, now limits.Millis) {
+		backoffs := limits.ParseTable[limits.Millis](stored)
+		inDebt := limits.ParseMicros(paidAt).After(now.Time())
+		had = inDebt || backoffs.Entries[id.String()] > now
+		delete(backoffs.Entries, id.String())
+		pipe.Set(ctx, key, backoffs.Text(), limits.MaxDelay)
 		if inDebt {
 			pipe.Del(ctx, budgetKey, a.space.LimitRate(id.Name))
 		}
@@ -138,20 +142,20 @@ func (a *Admin) Clear(ctx context.Context, id ID) (had bool, err error) {
 
 // Reset removes the overrides and the pause of a limit, and reports whether it had any. A backoff and the debt of
 // the budget stay.
-func (a *Admin) Reset(ctx context.Context, id ID) (had bool, err error) {
+func (a *Admin) Reset(ctx context.Context, id limits.ID) (had bool, err error) {
 	if err := checkID(id); err != nil {
 		return false, fmt.Errorf("limits: reset: %w", err)
 	}
-	err = a.update(ctx, "reset", id, func(o *override, now millis) {
-		had = o.inForce(now)
-		o.reset(now)
+	err = a.update(ctx, "reset", id, func(o *limits.Settings, now limits.Millis) {
+		had = inForce(*o, now)
+		reset(o, now)
 	})
 	return had && err == nil, err
 }
 
-func checkID(id ID) error {
-	if id.Kind != Queue && id.Kind != Named {
-		return fmt.Errorf("%w: a %q is no limit; use the kind %q or %q", ErrInvalid, id.Kind, Queue, Named)
+func checkID(id limits.ID) error {
+	if id.Kind != limits.Queue && id.Kind != limits.Named {
+		return fmt.Errorf("%w: a %q is no limit; use the kind %q or %q", ErrInvalid, id.Kind, limits.Queue, limits.Named)
 	}
 	if err := keys.Check("the limit's name", id.Name); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -159,46 +163,45 @@ func checkID(id ID) error {
 	return nil
 }
 
-func checkOverride(id ID, to Values) error {
+func checkOverride(id limits.ID, to limits.Values) error {
 	switch {
-	case to == Values{}:
+	case to == limits.Values{}:
 		return fmt.Errorf("%w: give a concurrency or tokens per minute of at least 1; to let nothing start, pause the limit", ErrInvalid)
-	case to.Concurrency < 0 || to.Concurrency > MaxConcurrency:
-		return fmt.Errorf("%w: the concurrency is %d; use 1 to %d", ErrInvalid, to.Concurrency, MaxConcurrency)
+	case to.Concurrency < 0 || to.Concurrency > limits.MaxConcurrency:
+		return fmt.Errorf("%w: the concurrency is %d; use 1 to %d", ErrInvalid, to.Concurrency, limits.MaxConcurrency)
 	case to.TokensPerMinute < 0:
 		return fmt.Errorf("%w: tokens per minute are %d; use at least 1", ErrInvalid, to.TokensPerMinute)
-	case to.TokensPerMinute > 0 && id.Kind != Queue:
+	case to.TokensPerMinute > 0 && id.Kind != limits.Queue:
 		return fmt.Errorf("%w: only the limit of a task queue has a token budget; set the concurrency instead", ErrInvalid)
 	}
 	return nil
 }
 
 // update changes the override of one limit in a transaction, and drops the expired overrides of all limits.
-func (a *Admin) update(ctx context.Context, op string, id ID, change func(o *override, now millis)) error {
+func (a *Admin) update(ctx context.Context, op string, id limits.ID, change func(o *limits.Settings, now limits.Millis)) error {
 	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
 	defer cancel()
 	key := a.space.LimitOverrides()
-	return wrap(op, a.transact(ctx, key, func(pipe redis.Pipeliner, stored string, now millis) {
-		all := parseTable[override](stored)
-		changed := all.entries[id.String()]
+	return wrap(op, a.transact(ctx, key, func(pipe redis.Pipeliner, stored string, now limits.Millis) {
+		all := limits.ParseTable[limits.Settings](stored)
+		changed := all.Entries[id.String()]
 		change(&changed, now)
-		all.entries[id.String()] = changed
-		for name, o := range all.entries {
-			o.dropEnded(now)
-			all.entries[name] = o
-			if !o.inForce(now) && !o.Peak.appliesAt(now) {
-				delete(all.entries, name)
+		all.Entries[id.String()] = changed
+		for name, o := range all.Entries {
+			dropEnded(&o, now)
+			all.Entries[name] = o
+			if !inForce(o, now) && !o.Peak.AppliesAt(now) {
+				delete(all.Entries, name)
 			}
 		}
-		pipe.Set(ctx, key, all.text(), 0)
+		pipe.Set(ctx, key, all.Text(), 0)
 	}))
 }
 
 // transact reads a key, and runs the commands that write adds. It starts over if the key has changed meanwhile.
-func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.Pipeliner, stored string, now millis)) error {
-	// If Redis' clock was set back, correct the stored times first, so that they match the times written below. If this
-	// Redis user may not run scripts, continue anyway: the workers make the same correction.
-	if err := clockScript.Run(ctx, a.client, clockKeys(a.space)).Err(); isOutage(wrap("read the clock", err)) {
+func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.Pipeliner, stored string, now limits.Millis)) error {
+	// If Redis' clock was set back, correct the stored times first, so that they match the times written below.
+	if err := limits.CorrectClock(ctx, a.client, a.space); err != nil {
 		return err
 	}
 
@@ -212,7 +215,7 @@ func (a *Admin) transact(ctx context.Context, key string, write func(pipe redis.
 			return err
 		}
 		cmds, err := tx.TxPipelined(ctx, func(pipe redis.Pipeliner) error {
-			write(pipe, stored, millisOf(clock))
+			write(pipe, stored, limits.MillisOf(clock))
 			return nil
 		})
 		return rediserr.PipelineError(err, cmds)
@@ -239,12 +242,12 @@ func valueOf(get *redis.StringCmd) (string, error) {
 // List returns the limits that a worker uses or that have an override, a pause or a backoff. It also returns the queue
 // limits that were used in the last day, and the locks that have waiters. The result is sorted by name and kind, and
 // lacks the holders, which Lister adds. If ids are given, List returns only the entries with those ids.
-func (a *Admin) List(ctx context.Context, only ...ID) ([]Status, error) {
+func (a *Admin) List(ctx context.Context, only ...limits.ID) ([]Status, error) {
 	all, err := a.list(ctx, only)
 	return all, wrap("list", err)
 }
 
-func (a *Admin) list(ctx context.Context, only []ID) ([]Status, error) {
+func (a *Admin) list(ctx context.Context, only []limits.ID) ([]Status, error) {
 	reports, err := a.readReports(ctx, only)
 	if err != nil {
 		return nil, err
@@ -262,11 +265,11 @@ func (a *Admin) list(ctx context.Context, only []ID) ([]Status, error) {
 		return nil, err
 	}
 
-	l := listing{now: millisOf(now), byID: make(map[string]*Status)}
+	l := listing{now: limits.MillisOf(now), byID: make(map[string]*Status)}
 	l.addReports(reports)
 	l.addKnown(known)
-	l.addBackoffs(parseTable[millis](tables[1]).entries)
-	overrides := parseTable[override](tables[0]).entries
+	l.addBackoffs(limits.ParseTable[limits.Millis](tables[1]).Entries)
+	overrides := limits.ParseTable[limits.Settings](tables[0]).Entries
 	l.addOverrides(overrides)
 	l.addPeaks(overrides)
 	if err := a.addBudgets(ctx, l, now); err != nil {
@@ -290,7 +293,7 @@ func (a *Admin) addBudgets(ctx context.Context, l listing, now time.Time) error 
 	var queues []*Status
 	var names []string
 	for _, s := range l.byID {
-		if s.Kind == Queue && s.Effective.TokensPerMinute > 0 {
+		if s.Kind == limits.Queue && s.Effective.TokensPerMinute > 0 {
 			queues = append(queues, s)
 			names = append(names, a.space.LimitBudget(s.Name), a.space.LimitRate(s.Name))
 		}
@@ -330,7 +333,7 @@ func (a *Admin) readClock(ctx context.Context) (time.Time, error) {
 
 // readReports returns the reports that have not expired, sorted by process name. If only is not empty, it decodes only
 // those limits of each report.
-func (a *Admin) readReports(ctx context.Context, only []ID) ([]report, error) {
+func (a *Admin) readReports(ctx context.Context, only []limits.ID) ([]limits.Report, error) {
 	processes, err := a.readMembers(ctx, a.space.LimitReports())
 	if err != nil {
 		return nil, err
@@ -344,13 +347,13 @@ func (a *Admin) readReports(ctx context.Context, only []ID) ([]report, error) {
 		return nil, err
 	}
 
-	var reports []report
+	var reports []limits.Report
 	for _, text := range texts {
 		if r, ok := parseReport(text, only); ok {
 			reports = append(reports, r)
 		}
 	}
-	slices.SortFunc(reports, func(a, b report) int { return cmp.Compare(a.Process, b.Process) })
+	slices.SortFunc(reports, func(a, b limits.Report) int { return cmp.Compare(a.Process, b.Process) })
 	return reports, nil
 }
 
@@ -374,4 +377,9 @@ func (a *Admin) readAll(ctx context.Context, keys []string) ([]string, error) {
 		}
 	}
 	return values, nil
+}
+
+// wrap classifies an error of Redis. A timeout counts as an outage.
+func wrap(op string, err error) error {
+	return rediserr.Wrap(context.Background(), "limits: "+op, "limits", err)
 }

@@ -1,4 +1,4 @@
-package limits
+package limitadmin
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/compozy/temporal-redis/internal/bridge/locklist"
+	"github.com/compozy/temporal-redis/internal/limits"
 )
 
 // Lister lists limits with their holders. The reports of workers name nearly all limits, whose permits can then be read
@@ -15,7 +16,7 @@ import (
 // permits themselves.
 type Lister struct {
 	// Reports is Admin.List.
-	Reports func(ctx context.Context, only ...ID) ([]Status, error)
+	Reports func(ctx context.Context, only ...limits.ID) ([]Status, error)
 	// Permits scans the lock masters, unless the locklist.Query of the context names the permits to read.
 	Permits func(context.Context) ([]Permit, error)
 	// Scanner runs the background scans for a Preview, and keeps their last result. It outlives the Lister.
@@ -29,13 +30,13 @@ type (
 )
 
 // WithOnly returns a context with which Lister.List returns only these limits, if possible without a scan.
-func WithOnly(ctx context.Context, ids ...ID) context.Context {
+func WithOnly(ctx context.Context, ids ...limits.ID) context.Context {
 	return context.WithValue(ctx, onlyKey{}, ids)
 }
 
 // List returns all limits after a scan, unless ctx comes from WithOnly or from a Preview.
 func (l Lister) List(ctx context.Context) ([]Status, error) {
-	only, _ := ctx.Value(onlyKey{}).([]ID)
+	only, _ := ctx.Value(onlyKey{}).([]limits.ID)
 	reported, err := l.Reports(ctx, only...)
 	if err != nil {
 		return nil, err
@@ -54,7 +55,7 @@ func (l Lister) List(ctx context.Context) ([]Status, error) {
 func (l Lister) listAll(ctx context.Context, reported []Status) ([]Status, error) {
 	started := time.Now()
 	permits, err := l.scan(ctx)
-	if err == nil && time.Since(started) > reportEvery { // the reports are outdated by now
+	if err == nil && time.Since(started) > limits.ReportEvery { // the reports are outdated by now
 		reported, err = l.Reports(ctx)
 	}
 	if err != nil {
@@ -65,7 +66,7 @@ func (l Lister) listAll(ctx context.Context, reported []Status) ([]Status, error
 
 // listOnly lists the limits with the given ids. It scans only if a direct read finds no use of the limits, or if a
 // limit is too large for that read.
-func (l Lister) listOnly(ctx context.Context, reported []Status, ids []ID) ([]Status, error) {
+func (l Lister) listOnly(ctx context.Context, reported []Status, ids []limits.ID) ([]Status, error) {
 	sizes := sizesOf(reported, nil)
 	for _, id := range ids {
 		sizes[id] = max(sizes[id], locklist.UsualPermits) // a workflow may have its permit from a time when the limit was higher
@@ -76,7 +77,7 @@ func (l Lister) listOnly(ctx context.Context, reported []Status, ids []ID) ([]St
 	}
 
 	hasWorkers := slices.ContainsFunc(reported, func(s Status) bool { return len(s.Workers) > 0 })
-	hasAccount := slices.ContainsFunc(ids, func(id ID) bool { return id.Kind == Account })
+	hasAccount := slices.ContainsFunc(ids, func(id limits.ID) bool { return id.Kind == limits.Account })
 	isFound := len(permits) > 0 || hasWorkers || hasAccount
 	isTooLarge := len(skipped) > 0 || slices.ContainsFunc(permits, func(p Permit) bool { return p.Concurrency > sizes[p.ID] })
 	if isFound && !isTooLarge {
@@ -125,14 +126,14 @@ func (l Lister) scan(ctx context.Context) ([]Permit, error) {
 }
 
 // read reads the permits of limits directly. It skips a limit if its permits would make the read too large.
-func (l Lister) read(ctx context.Context, ids []ID, sizes map[ID]int) (permits []Permit, skipped map[ID]bool, err error) {
+func (l Lister) read(ctx context.Context, ids []limits.ID, sizes map[limits.ID]int) (permits []Permit, skipped map[limits.ID]bool, err error) {
 	names := make(locklist.Names)
-	skipped = make(map[ID]bool)
+	skipped = make(map[limits.ID]bool)
 	for _, id := range ids {
-		if id.Kind != Queue && id.Kind != Named {
+		if id.Kind != limits.Queue && id.Kind != limits.Named {
 			continue
 		}
-		last := locklist.Name{Resource: id.Name, Permit: sizes[id], TaskQueue: id.Kind == Queue}
+		last := locklist.Name{Resource: id.Name, Permit: sizes[id], TaskQueue: id.Kind == limits.Queue}
 		if !names.AddPermitsUpTo(last) {
 			skipped[id] = true
 		}
@@ -142,8 +143,8 @@ func (l Lister) read(ctx context.Context, ids []ID, sizes map[ID]int) (permits [
 }
 
 // sizesOf returns for each limit the highest permit that may be held.
-func sizesOf(reported []Status, scanned []Permit) map[ID]int {
-	sizes := make(map[ID]int)
+func sizesOf(reported []Status, scanned []Permit) map[limits.ID]int {
+	sizes := make(map[limits.ID]int)
 	for _, s := range reported {
 		sizes[s.ID] = HighestPermit(s)
 	}
@@ -154,15 +155,15 @@ func sizesOf(reported []Status, scanned []Permit) map[ID]int {
 }
 
 // mostUrgentFirst returns the keys of sizes: first the limits for which activities may be waiting, and then the smallest.
-func mostUrgentFirst(reported []Status, sizes map[ID]int) []ID {
-	urgency := make(map[ID]int)
+func mostUrgentFirst(reported []Status, sizes map[limits.ID]int) []limits.ID {
+	urgency := make(map[limits.ID]int)
 	for _, s := range reported {
-		hasUnseenWaiters := s.Kind == Queue && len(s.Workers) > 0 // a queue limit's waiters are in Temporal's backlog
+		hasUnseenWaiters := s.Kind == limits.Queue && len(s.Workers) > 0 // a queue limit's waiters are in Temporal's backlog
 		if s.Waiters > 0 || hasUnseenWaiters {
 			urgency[s.ID] = 1
 		}
 	}
-	return slices.SortedFunc(maps.Keys(sizes), func(a, b ID) int {
+	return slices.SortedFunc(maps.Keys(sizes), func(a, b limits.ID) int {
 		return cmp.Or(cmp.Compare(urgency[b], urgency[a]), cmp.Compare(sizes[a], sizes[b]), cmp.Compare(a.Name, b.Name))
 	})
 }

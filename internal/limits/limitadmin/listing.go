@@ -1,25 +1,27 @@
-package limits
+package limitadmin
 
 import (
 	"encoding/json"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/limits"
 )
 
 // listing merges the reports, overrides and backoffs from Redis into one Status for each limit or lock.
 type listing struct {
-	now  millis
+	now  limits.Millis
 	byID map[string]*Status
 }
 
-func (l listing) addReports(reports []report) {
-	all := make(map[string]starts) // by id
+func (l listing) addReports(reports []limits.Report) {
+	all := make(map[string]limits.Starts) // by id
 	for _, r := range reports {
 		l.addReport(r)
 		for id, u := range r.Limits {
 			if all[id] == nil {
-				all[id] = make(starts)
+				all[id] = make(limits.Starts)
 			}
 			for step, n := range u.Starts {
 				all[id][step] += n
@@ -27,18 +29,18 @@ func (l listing) addReports(reports []report) {
 		}
 	}
 	for id, counted := range all {
-		l.status(id).StartsPerMinute = counted.perMinute(l.now)
+		l.status(id).StartsPerMinute = counted.PerMinute(l.now)
 	}
 }
 
 func (l listing) status(id string) *Status {
 	if l.byID[id] == nil {
-		l.byID[id] = &Status{ID: parseID(id)}
+		l.byID[id] = &Status{ID: limits.ParseID(id)}
 	}
 	return l.byID[id]
 }
 
-func (l listing) addReport(r report) {
+func (l listing) addReport(r limits.Report) {
 	for id, u := range r.Limits {
 		s := l.status(id)
 		s.Workers = append(s.Workers, Worker{Process: r.Process, Base: u.Base, Uses: u.Uses})
@@ -57,14 +59,14 @@ func (l listing) addReport(r report) {
 // it after addReports. members are sorted by their expiry.
 func (l listing) addKnown(members []redis.Z) {
 	for _, member := range members {
-		var k known
+		var k limits.Known
 		text, _ := member.Member.(string)
-		expiry := millis(member.Score)
+		expiry := limits.Millis(member.Score)
 		if expiry <= l.now || json.Unmarshal([]byte(text), &k) != nil {
 			continue
 		}
-		s := l.status(ID{Kind: Queue, Name: k.Queue}.String())
-		seen := expiry.time().Add(-k.memory())
+		s := l.status(limits.ID{Kind: limits.Queue, Name: k.Queue}.String())
+		seen := expiry.Time().Add(-k.Memory())
 		switch {
 		case k.Identity != "":
 			if s.pollersSeen == nil {
@@ -77,42 +79,42 @@ func (l listing) addKnown(members []redis.Z) {
 	}
 }
 
-func (l listing) addBackoffs(ends map[string]millis) {
+func (l listing) addBackoffs(ends map[string]limits.Millis) {
 	for id, end := range ends {
 		if end > l.now {
-			l.status(id).BackoffUntil = min(end, l.now+millis(MaxDelay.Milliseconds())).time()
+			l.status(id).BackoffUntil = min(end, l.now+limits.Millis(limits.MaxDelay.Milliseconds())).Time()
 		}
 	}
 }
 
 // addOverrides adds what operators have set. It needs the values in the workers' code, so call it
 // after addReports and addKnown.
-func (l listing) addOverrides(overrides map[string]override) {
+func (l listing) addOverrides(overrides map[string]limits.Settings) {
 	for id, o := range overrides {
-		if !o.inForce(l.now) {
+		if !inForce(o, l.now) {
 			continue
 		}
 		s := l.status(id)
-		s.Effective, _ = o.apply(s.Base, l.now)
+		s.Effective, _ = o.Apply(s.Base, l.now)
 		s.Concurrency, s.TokensPerMinute, s.Pause = l.describe(o.Concurrency), l.describe(o.Tokens), l.describe(o.Pause)
 	}
 }
 
 // addPeaks adds the highest recent concurrency to the limits that are already listed. Call it after
 // addOverrides.
-func (l listing) addPeaks(overrides map[string]override) {
+func (l listing) addPeaks(overrides map[string]limits.Settings) {
 	for id, s := range l.byID {
 		o := overrides[id]
-		s.peakConcurrency = max(o.HighestBase, o.Peak.at(l.now).Value)
+		s.peakConcurrency = max(o.HighestBase, o.Peak.Current(l.now).Value)
 	}
 }
 
-func (l listing) describe(s setting) *Override {
-	if !s.appliesAt(l.now) {
+func (l listing) describe(s limits.Setting) *Override {
+	if !s.AppliesAt(l.now) {
 		return nil
 	}
-	s = s.at(l.now)
-	described := &Override{Value: s.Value, By: s.By, At: s.At.time(), Until: s.Until.time()}
+	s = s.Current(l.now)
+	described := &Override{Value: s.Value, By: s.By, At: s.At.Time(), Until: s.Until.Time()}
 	if s.Then != nil {
 		described.Then = l.describe(*s.Then)
 	}

@@ -1,19 +1,19 @@
-package limits
+package limitadmin
 
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/limits"
 )
 
 // Status describes a limit, or the waiters of a lock. Its times are on Redis' clock. Package worker exports it, so
 // the fields of this file's types are public API.
 type Status struct {
-	ID
+	limits.ID
 	// Workers are the processes that use the name, or did in the last minute. Their reports are about a second old.
-	// Workers of version 0.4.0 do not report.
 	Workers []Worker
 	// LastSeen is when the last worker of a queue limit reported, if there are no Workers any more. Such a limit is
 	// listed for a day, with its last Base.
@@ -21,14 +21,14 @@ type Status struct {
 	// Holders has an element for each permit in use, the oldest first.
 	Holders []Holder
 	// Base has the highest values in the workers' code, and Effective is Base after overrides.
-	Base, Effective Values
+	Base, Effective limits.Values
 	// Concurrency, TokensPerMinute and Pause are what operators have set. Each is nil if it does not apply.
 	Concurrency, TokensPerMinute, Pause *Override
 	// BackoffUntil and DebtUntil are the ends of a backoff and of the budget's debt. Each is zero if it has passed.
 	BackoffUntil, DebtUntil time.Time
 	// Reason is why nothing starts: "operator", "backoff" or "budget", whichever ends last. It is empty if
 	// activities may start. NotBefore is that end, or zero for a pause that lasts until a reset.
-	Reason    Reason
+	Reason    limits.Reason
 	NotBefore time.Time
 	// TokensLeft is the number of tokens that may be spent now. It is negative while the budget is in debt, and 0
 	// without a budget.
@@ -38,7 +38,7 @@ type Status struct {
 	Waiters    int
 	OldestWait time.Duration
 	// StartsPerMinute is the rate at which activities have started in the last 30 s, or in up to 5 minutes if there were few
-	// starts. It is 0 for the first seconds of a limit's use. Starts on workers of version 0.5.0 are not counted.
+	// starts. It is 0 for the first seconds of a limit's use.
 	StartsPerMinute float64
 
 	// Account is nil unless the Kind is "account". An account has only a name, Waiters, and a backoff after a rejection.
@@ -87,8 +87,8 @@ func ResetOf(b Bucket) time.Time { return b.resetsAt }
 // Worker is one process that uses a limit.
 type Worker struct {
 	Process string
-	Base    Values // the values in the worker's code; if it uses several concurrencies, the highest
-	Uses    Values // Base with the overrides that the worker knows of
+	Base    limits.Values // the values in the worker's code; if it uses several concurrencies, the highest
+	Uses    limits.Values // Base with the overrides that the worker knows of
 }
 
 // Holder holds one permit of a limit.
@@ -98,7 +98,7 @@ type Holder struct {
 	// worker holds one for up to a second.
 	WorkflowID, Task string
 	Age              time.Duration
-	// IgnoresOverrides is true for a worker of version 0.4.0, and for a program that acquires permits itself.
+	// IgnoresOverrides is true for a program that acquires permits itself.
 	IgnoresOverrides bool
 }
 
@@ -124,38 +124,35 @@ type Override struct {
 	Then  *Override // an earlier one that applies again after Until, or nil
 }
 
-// setBudget sets DebtUntil and TokensLeft from the budget stored in Redis. Like the workers, it converts the debt to
-// the effective rate, and caps the debt at MaxDelay.
+// setBudget sets DebtUntil and TokensLeft from the budget stored in Redis.
 func (s *Status) setBudget(paidAt, rate string, now time.Time) {
-	b := budget{rate: s.Effective.TokensPerMinute, paidAt: now.Add(min(parseMicros(paidAt).Sub(now), MaxDelay))}
-	_, _ = fmt.Sscan(rate, &b.rate) // version 0.5.0 stores no rate
-	b.setRate(s.Effective.TokensPerMinute, now)
-	if b.paidAt.After(now) {
-		s.DebtUntil = b.paidAt
+	until, tokens := limits.StoredDebt(paidAt, rate, s.Effective.TokensPerMinute, now)
+	if until.After(now) {
+		s.DebtUntil = until
 	}
-	s.TokensLeft = int(-b.debt(now))
+	s.TokensLeft = int(-tokens)
 }
 
 func (s *Status) setReason() {
-	extend := func(reason Reason, until time.Time) {
+	extend := func(reason limits.Reason, until time.Time) {
 		if until.After(s.NotBefore) {
 			s.Reason, s.NotBefore = reason, until
 		}
 	}
-	extend(Budget, s.DebtUntil)
-	extend(Backoff, s.BackoffUntil)
+	extend(limits.Budget, s.DebtUntil)
+	extend(limits.Backoff, s.BackoffUntil)
 	if s.Pause == nil {
 		return
 	}
-	extend(Paused, s.Pause.Until)
+	extend(limits.Paused, s.Pause.Until)
 	if s.Pause.Until.IsZero() {
-		s.Reason, s.NotBefore = Paused, time.Time{}
+		s.Reason, s.NotBefore = limits.Paused, time.Time{}
 	}
 }
 
 // Permit is a permit in use, as the lock masters have it.
 type Permit struct {
-	ID
+	limits.ID
 	Holder
 	Number      int
 	Concurrency int // the size of the limit, as the holder knows it
@@ -164,9 +161,9 @@ type Permit struct {
 // WithHolders returns the limits of Admin.List with their holders, and without the locks. It adds the limits that
 // are only known by their permits.
 func WithHolders(listed []Status, permits []Permit) []Status {
-	byID := make(map[ID]Status)
+	byID := make(map[limits.ID]Status)
 	for _, s := range listed {
-		if s.Kind != Lock {
+		if s.Kind != limits.Lock {
 			byID[s.ID] = s
 		}
 	}

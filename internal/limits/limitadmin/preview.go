@@ -1,4 +1,4 @@
-package limits
+package limitadmin
 
 import (
 	"context"
