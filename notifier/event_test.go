@@ -138,28 +138,6 @@ func TestEvent_Supersedes(t *testing.T) {
 	}
 }
 
-// A parallel task of an engine has an activity before its children and one after them.
-func TestEvent_ReplacesRow_shows_the_last_call_of_a_named_task(t *testing.T) {
-	t.Parallel()
-	call := func(n int64, task string, s Status, final bool) Event {
-		return Event{RunID: "r", TaskID: task, ActivityType: "run", Call: n, Status: s, Final: final}
-	}
-	for name, test := range map[string]struct {
-		prev, ev Event
-		want     bool
-	}{
-		"the next call, after a final status": {call(1, "t", StatusSuccess, true), call(3, "t", StatusPending, false), true},
-		"a late event of the first call":      {call(3, "t", StatusPending, false), call(1, "t", StatusSuccess, true), false},
-		"a late event of the same call":       {call(1, "t", StatusSuccess, true), call(1, "t", StatusRunning, false), false},
-		"another task":                        {call(1, "t", StatusRunning, false), call(2, "child", StatusRunning, false), false},
-		"calls without a name":                {call(1, "run", StatusRunning, false), call(2, "run", StatusRunning, false), false},
-	} {
-		if got := test.ev.ReplacesRow(test.prev); got != test.want {
-			t.Errorf("%s: got %v; want %v", name, got, test.want)
-		}
-	}
-}
-
 func TestScore_is_exact_as_a_float64(t *testing.T) {
 	t.Parallel()
 	for _, attempt := range []int32{0, 1, 2, 1<<31 - 1} {

@@ -190,7 +190,7 @@ func isNewer(ev, known *Event, inOutage bool) bool {
 		return false
 	case score != knownScore:
 		return score > knownScore
-	case ev.Status.Rank() != rankActive:
+	case ev.Status.rank() != rankActive:
 		return !ev.NextAttempt.IsZero() && !ev.NextAttempt.Equal(known.NextAttempt)
 	case known.Origin == OriginSource:
 		return ev.Status != known.Status || ev.Reason != known.Reason
