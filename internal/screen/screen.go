@@ -144,8 +144,8 @@ func (s *Screen) Inspected(workflowID string, inspection view.Inspection) error 
 		return nil
 	}
 	before := s.inspections[workflowID].DetailsOf(w)
+	inspection.MarkQueue(w, s.inspections[workflowID])
 	s.inspections[workflowID] = inspection
-	w.QueueWithoutWorker = inspection.QueueWithoutWorker
 
 	lines := s.noteObstacles()
 	if details := inspection.DetailsOf(w); details != "" && details != before && s.shows(w.Status) {

@@ -33,6 +33,16 @@ type Inspection struct {
 	// Details is what that run has set with workflow.SetCurrentDetails.
 	Details            string
 	QueueWithoutWorker string
+
+	queueCheckedAt time.Time
+}
+
+// MarkQueue sets the QueueWithoutWorker of a workflow, unless it has got the same result with the inspection before. An
+// event may have shown since then that a worker is back.
+func (i Inspection) MarkQueue(w *notifier.Workflow, before Inspection) {
+	if i.QueueWithoutWorker != before.QueueWithoutWorker || !i.queueCheckedAt.Equal(before.queueCheckedAt) {
+		w.QueueWithoutWorker = i.QueueWithoutWorker
+	}
 }
 
 // DetailsOf returns the details to show for a workflow. They may be about an earlier state than its events.
@@ -174,7 +184,7 @@ func (i *Inspector) inspect(workflowID string, into *inspected) {
 	if i.workers != nil {
 		queue, _ := i.workers.QueueWithoutWorker(ctx, workflowID)
 		i.mu.Lock()
-		into.QueueWithoutWorker = queue
+		into.QueueWithoutWorker, into.queueCheckedAt = queue, time.Now()
 		i.mu.Unlock()
 	}
 	if i.details == nil {

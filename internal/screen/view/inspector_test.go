@@ -69,3 +69,16 @@ func TestInspector_does_without_details_if_no_worker_responds(t *testing.T) {
 		time.Sleep(inspectTimeout)
 	})
 }
+
+func TestInspection_reports_a_missing_worker_again_only_after_a_new_check(t *testing.T) {
+	t.Parallel()
+	first := Inspection{QueueWithoutWorker: "contracts", queueCheckedAt: time.Unix(1, 0)}
+	second := Inspection{QueueWithoutWorker: "contracts", queueCheckedAt: time.Unix(6, 0)}
+	var w notifier.Workflow // an event has cleared the result of the first inspection
+	if first.MarkQueue(&w, first); w.QueueWithoutWorker != "" {
+		t.Error("an old check has marked the workflow again")
+	}
+	if second.MarkQueue(&w, first); w.QueueWithoutWorker != "contracts" {
+		t.Error("a new check has not marked the workflow")
+	}
+}
