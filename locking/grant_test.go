@@ -87,7 +87,7 @@ func TestGrant_shares_its_search_in_the_format_of_the_last_release(t *testing.T)
 	e := newEmbeddedQuorum(t, 1)
 	e.givePermits(1, 3)
 	key := e.space.LimitSearch("r", 4, 4)
-	e.requestFirstPermit(search{permits: 4, highest: 4, sharedKey: key})
+	_ = e.requestFirstPermit(search{permits: 4, highest: 4, sharedKey: key})
 	if got, _ := e.servers[0].Get(key); !regexp.MustCompile(`^\d+ 0 0 2,4 .*"at":1,"yields":true`).MatchString(got) {
 		t.Errorf("got %q; want the time, two zeros, the free permits and the oldest holder", got)
 	}

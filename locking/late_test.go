@@ -88,7 +88,7 @@ func TestRetry_is_refused_if_a_lowered_limit_has_got_full(t *testing.T) {
 	wantErr(t, e.request(l), ErrUnavailable)
 	e.setFault(healthy, 0)
 	e.givePermits(2)
-	e.requestFirstPermit(s) // shares its search
+	_ = e.requestFirstPermit(s) // shares its search
 	wantErr(t, e.request(l), errHeld)
 }
 
