@@ -36,9 +36,16 @@ func (p *Plugin) workflowQueues() (queues []string) {
 	return queues
 }
 
-// noteClientOfWorker lets the sweeps use the connection of a worker whose client lacks the plugin.
-func (p *Plugin) noteClientOfWorker(rt *runtime, registry any) {
+// noteClientOfWorker lets the sweeps and the holds use the connection of a worker whose client lacks the plugin.
+func (p *Plugin) noteClientOfWorker(rt *runtime, state *workerState, registry any) {
 	c := sdkside.ClientOfWorker(registry)
+	if c == nil {
+		return
+	}
+	p.mu.Lock()
+	state.ofClient = c.WorkflowService()
+	p.mu.Unlock()
+
 	conn, _ := sdkside.InterceptorsOf(c)
 	if namespace := sdkside.NamespaceOf(c); namespace != "" && (rt.temporalNamespace == "" || rt.temporalNamespace == namespace) {
 		p.clients.AddNamespace(namespace, sdkside.DataConverterOf(c))

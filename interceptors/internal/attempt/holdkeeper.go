@@ -123,9 +123,7 @@ func (k *holdKeeper) turnLeaseIntoHold(ctx context.Context, locks *locker) (err 
 func (k *holdKeeper) keepAs(ctx context.Context, ref callheader.HoldRef, lease *locking.Lease) (hold.Grant, error) {
 	run := hold.Run{Namespace: k.info.Namespace, WorkflowID: k.info.WorkflowExecution.ID, RunID: k.info.WorkflowExecution.RunID}
 	if k.isFromServer() {
-		service := k.sdk.GetClient(ctx).WorkflowService()
-		k.worker.serviceOfHolds.Store(&service)
-		run.NamespaceID = k.worker.sweeper.NamespaceID(ctx, service, run.Namespace)
+		run.NamespaceID = k.worker.sweeper.NamespaceID(ctx, k.sdk.GetClient(ctx).WorkflowService(), run.Namespace)
 	}
 	return k.store().Keep(ctx, lease, k.claimOf(ref), run)
 }

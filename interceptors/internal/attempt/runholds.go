@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/workflow"
 
 	"github.com/compozy/temporal-redis/interceptors/internal/waitlist"
@@ -37,14 +36,6 @@ func (h RunHolds) IsLost(ctx context.Context, namespace string, run workflow.Exe
 	case <-ctx.Done():
 		return false
 	}
-}
-
-// Temporal returns the connection of the last activity that has acquired a hold, or nil.
-func (h RunHolds) Temporal() workflowservice.WorkflowServiceClient {
-	if service := h.Worker.serviceOfHolds.Load(); service != nil {
-		return *service
-	}
-	return nil
 }
 
 // releaseFor is how long Release retries. After that time, a waiter frees the hold of a closed run.
