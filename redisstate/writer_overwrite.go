@@ -98,7 +98,9 @@ func (cw *configWriter) replaceAll(ctx context.Context, replacements []*replacem
 			}
 		})
 		if first := replacements[0]; first.isGuarded && rediserr.IsCommandRejected(first.guard.Err()) {
-			cw.lacksScripts.Store(true)
+			if !rediserr.IsUnknownReply(first.guard.Err()) || rediserr.IsUnknownCommand(first.guard.Err()) { // other replies may be transient
+				cw.lacksScripts.Store(true)
+			}
 			return nil
 		}
 		return opSet.wrap(ctx, err)
@@ -200,7 +202,11 @@ func (cw *configWriter) set(ctx context.Context, p redis.Pipeliner, r *replaceme
 		return
 	}
 	cw.index.add(ctx, p, r.value.Workflow, ID(r.Ref.ID), r.value.TTL)
-	args := []any{"eval", replaceScript, 1, cw.space.Config(r.Ref.ID), envelope.UpToDigest(r.old.raw), r.raw}
+	expected := envelope.Head(r.old.raw) // the copy of the old content has its TTL and its workflow
+	if r.old.sameContentAs(r.configWrite) {
+		expected = envelope.UpToDigest(r.old.raw) // workflows that save the same config must not overtake each other
+	}
+	args := []any{"eval", replaceScript, 1, cw.space.Config(r.Ref.ID), expected, r.raw}
 	r.guard = redis.NewIntCmd(ctx, append(args, options...)...)
 	r.guard.SetFirstKeyPos(3)
 	_ = p.Process(ctx, r.guard) // a pipeline only queues it

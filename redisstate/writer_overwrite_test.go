@@ -3,8 +3,10 @@ package redisstate
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -217,5 +219,43 @@ func TestSet_ends_although_another_writer_overtakes_it_each_time(t *testing.T) {
 	own := save(t, newStore(t, client, quiet()), Entry{ID: "a", Value: "own"})
 	for _, ref := range append(refs, own...) {
 		must(t, errorOf(other.Get(t.Context(), ref.Key())))
+	}
+}
+
+func TestSet_keeps_the_longer_TTL_of_a_concurrent_save_of_the_old_content(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	other := newStore(t, newClient(t, server), Options{NearCacheBytes: noNearCache})
+	ref := save(t, other, Entry{ID: "a", Value: 1, TTL: time.Hour})[0]
+	client := newClient(t, server)
+	watchPipelines(client, func(number int, _ []redis.Cmder) {
+		if number == 3 {
+			save(t, other, Entry{ID: "a", Value: 1, TTL: 100 * time.Hour})
+		}
+	})
+	save(t, newStore(t, client, quiet()), Entry{ID: "a", Value: 2})
+	if left, err := other.TTL(t.Context(), ref.Key()); err != nil || left <= time.Hour {
+		t.Errorf("got a TTL of %v, %v; want 100h", left, err)
+	}
+}
+
+func TestSet_stays_guarded_after_one_unknown_reply(t *testing.T) {
+	t.Parallel()
+	server := newServer(t)
+	client := newClient(t, server)
+	s := newStore(t, client, quiet())
+	save(t, s, Entry{ID: "a", Value: 1})
+	var fail sync.Once
+	client.AddHook(beforeRequests(func(cmds []redis.Cmder) (err error) {
+		if slices.ContainsFunc(cmds, func(cmd redis.Cmder) bool { return cmd.Name() == "eval" }) {
+			fail.Do(func() {
+				err = newClient(t, server).Eval(t.Context(), "return redis.error_reply('ERR upstream failure')", nil).Err()
+			})
+		}
+		return err
+	}))
+	save(t, s, Entry{ID: "a", Value: 2})
+	if s.writer.lacksScripts.Load() {
+		t.Error("the store no longer guards its overwrites")
 	}
 }

@@ -68,6 +68,9 @@ func (v Value) Encode(e Envelope, id string) []byte {
 // UpToDigest returns the beginning of a stored value, which identifies its content.
 func UpToDigest(raw []byte) []byte { return raw[:min(len(raw), digestEnd)] }
 
+// Head returns the beginning of a stored value, which also includes its TTL and its workflow.
+func Head(raw []byte) []byte { return raw[:min(len(raw), HeadBytes)] }
+
 // DecodeHeader decodes everything before the body. The first HeadBytes of a stored value
 // are enough. Errors wrap ErrCorrupt, or ErrNewerFormat: then the result has only the digest.
 func DecodeHeader(raw []byte) (Value, error) {
