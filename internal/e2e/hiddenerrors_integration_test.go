@@ -5,9 +5,11 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	failurepb "go.temporal.io/api/failure/v1"
 	"go.temporal.io/sdk/client"
@@ -159,6 +161,24 @@ func TestEventsHaveTheErrorThatAnActivityInterceptorReturns(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestEventsHaveTheErrorThatAnInterceptorOfTheClientReturnsForALocalActivity(t *testing.T) {
+	t.Parallel()
+	ctx := testContext(t)
+	redact := func(next func() error) error { return errors.New(strings.ReplaceAll(next().Error(), "4111", "X")) }
+	var o sdkworker.Options
+	s := newSetupOn(t, false, client.Options{Interceptors: []interceptor.ClientInterceptor{&aroundActivities{call: redact}}}, &o)
+	s.serveHolds(t, o, decline, runLocally)
+	got := fmt.Sprint(s.events(ctx, t, s.start(ctx, t, runLocally).GetID()))
+	if strings.Contains(got, "4111") || !strings.Contains(got, "card X is declined") {
+		t.Errorf("got %s; want only the redacted error", got)
+	}
+}
+
+func runLocally(ctx workflow.Context) error {
+	options := workflow.LocalActivityOptions{StartToCloseTimeout: time.Minute, RetryPolicy: &temporal.RetryPolicy{MaximumAttempts: 1}}
+	return workflow.ExecuteLocalActivity(workflow.WithLocalActivityOptions(ctx, options), "act").Get(ctx, nil)
 }
 
 func retryOnce(ctx workflow.Context) error {

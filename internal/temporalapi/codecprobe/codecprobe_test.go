@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
@@ -79,6 +80,7 @@ func TestEncrypts_tells_encryption_from_compression_and_encoding(t *testing.T) {
 		}
 		return data
 	})
+	withNonce := codec(func(data []byte) []byte { return append(cipher(data), rand.Text()...) })
 	gzipped := codec(func(data []byte) []byte {
 		var out bytes.Buffer
 		w := gzip.NewWriter(&out)
@@ -90,19 +92,20 @@ func TestEncrypts_tells_encryption_from_compression_and_encoding(t *testing.T) {
 		codecs   []converter.PayloadCodec // the last one encodes first
 		encrypts bool
 	}{
-		"none":                {},
-		"zlib":                {codecs: []converter.PayloadCodec{zlib}},
-		"gzip":                {codecs: []converter.PayloadCodec{gzipped}},
-		"zstd":                {codecs: []converter.PayloadCodec{codec(func(data []byte) []byte { return zstd.EncodeTo(nil, data) })}},
-		"Snappy":              {codecs: []converter.PayloadCodec{codec(func(data []byte) []byte { return s2.EncodeSnappy(nil, data) })}},
-		"hex":                 {codecs: []converter.PayloadCodec{codec(func(data []byte) []byte { return hex.AppendEncode(nil, data) })}},
-		"base64":              {codecs: []converter.PayloadCodec{toBase64}},
-		"zlib, then base64":   {codecs: []converter.PayloadCodec{toBase64, zlib}},
-		"Brotli, by its name": {codecs: []converter.PayloadCodec{renamed{cipher, "binary/brotli"}}},
-		"Brotli and a cipher": {codecs: []converter.PayloadCodec{renamed{cipher, "binary/brotli+aes"}}, encrypts: true},
-		"a cipher":            {codecs: []converter.PayloadCodec{cipher}, encrypts: true},
-		"zlib, then a cipher": {codecs: []converter.PayloadCodec{cipher, zlib}, encrypts: true},
-		"a cipher as base64":  {codecs: []converter.PayloadCodec{toBase64, cipher}, encrypts: true},
+		"none":                  {},
+		"zlib":                  {codecs: []converter.PayloadCodec{zlib}},
+		"gzip":                  {codecs: []converter.PayloadCodec{gzipped}},
+		"zstd":                  {codecs: []converter.PayloadCodec{codec(func(data []byte) []byte { return zstd.EncodeTo(nil, data) })}},
+		"Snappy":                {codecs: []converter.PayloadCodec{codec(func(data []byte) []byte { return s2.EncodeSnappy(nil, data) })}},
+		"hex":                   {codecs: []converter.PayloadCodec{codec(func(data []byte) []byte { return hex.AppendEncode(nil, data) })}},
+		"base64":                {codecs: []converter.PayloadCodec{toBase64}},
+		"zlib, then base64":     {codecs: []converter.PayloadCodec{toBase64, zlib}},
+		"Brotli, by its name":   {codecs: []converter.PayloadCodec{renamed{cipher, "binary/brotli"}}},
+		"Brotli and a cipher":   {codecs: []converter.PayloadCodec{renamed{cipher, "binary/brotli+aes"}}, encrypts: true},
+		"a cipher, then Brotli": {codecs: []converter.PayloadCodec{renamed{cipher, "binary/brotli"}, withNonce}, encrypts: true},
+		"a cipher":              {codecs: []converter.PayloadCodec{cipher}, encrypts: true},
+		"zlib, then a cipher":   {codecs: []converter.PayloadCodec{cipher, zlib}, encrypts: true},
+		"a cipher as base64":    {codecs: []converter.PayloadCodec{toBase64, cipher}, encrypts: true},
 	} {
 		if got, err := Encrypts(t.Context(), inConverter(test.codecs...), nil); got != test.encrypts || err != nil {
 			t.Errorf("%s in the data converter: got %t, %v", name, got, err)

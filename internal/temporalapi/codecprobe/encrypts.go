@@ -12,6 +12,7 @@ import (
 	"go.temporal.io/sdk/converter"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/protobuf/proto"
 )
 
 // timeout bounds a probe, because a codec may call a key service.
@@ -74,7 +75,10 @@ func converterEncrypts(data converter.DataConverter) (_ bool, err error) {
 	for _, value := range []any{sample(), &commonpb.WorkflowType{Name: sample()}, []byte(sample())} {
 		var payloads *commonpb.Payloads
 		if payloads, err = data.ToPayloads(value); err == nil {
-			return !hasSample(payloads), nil
+			return isEncrypted(payloads, func() *commonpb.Payloads {
+				again, _ := data.ToPayloads(value)
+				return again
+			}), nil
 		}
 	}
 	return false, fmt.Errorf("the data converter has failed: %w", err)
@@ -94,9 +98,17 @@ func chainEncrypts(ctx context.Context, chain Chain) (encrypts bool, _ error) {
 		return chain(ctx, workflowservice.WorkflowService_RespondQueryTaskCompleted_FullMethodName,
 			&workflowservice.RespondQueryTaskCompletedRequest{QueryResult: result}, new(workflowservice.RespondQueryTaskCompletedResponse), last)
 	}
-	err = send(payloads, func(request any) {
-		sent, _ := request.(*workflowservice.RespondQueryTaskCompletedRequest)
-		hasArrived, encrypts = true, !hasSample(sent.GetQueryResult())
+	encode := func() (encoded *commonpb.Payloads, _ error) {
+		err := send(proto.CloneOf(payloads), func(request any) {
+			sent, _ := request.(*workflowservice.RespondQueryTaskCompletedRequest)
+			hasArrived, encoded = true, sent.GetQueryResult()
+		})
+		return encoded, err
+	}
+	encoded, err := encode()
+	encrypts = hasArrived && isEncrypted(encoded, func() *commonpb.Payloads {
+		again, _ := encode()
+		return again
 	})
 	// An interceptor that also rejects a request without payloads is no codec, and must not keep the program from starting.
 	if err != nil && !hasArrived && send(nil, func(any) {}) == nil {
@@ -105,10 +117,17 @@ func chainEncrypts(ctx context.Context, chain Chain) (encrypts bool, _ error) {
 	return encrypts, nil
 }
 
-func hasSample(payloads *commonpb.Payloads) bool {
-	return slices.ContainsFunc(payloads.GetPayloads(), func(p *commonpb.Payload) bool {
-		return isReadable(p.GetData()) || otherCompression.Match(p.GetMetadata()[converter.MetadataEncoding])
+// isEncrypted reports whether the encoded sample needs a key. encodeAgain encodes the sample once more.
+func isEncrypted(encoded *commonpb.Payloads, encodeAgain func() *commonpb.Payloads) bool {
+	all := encoded.GetPayloads()
+	if slices.ContainsFunc(all, func(p *commonpb.Payload) bool { return isReadable(p.GetData()) }) {
+		return false
+	}
+	// What this package cannot decompress may have a cipher inside. Its nonce then makes two encodings differ.
+	isCompressed := slices.ContainsFunc(all, func(p *commonpb.Payload) bool {
+		return otherCompression.Match(p.GetMetadata()[converter.MetadataEncoding])
 	})
+	return !isCompressed || !proto.Equal(encoded, encodeAgain())
 }
 
 // guarded runs a probe, whose calls of the program's code may hang or panic.

@@ -30,7 +30,7 @@ var (
 	// login matches up to the last "@". After a colon that starts no port, the password may even have a slash.
 	login = regexp.MustCompile(`(:\\?/\\?/)(?:[^\s/"?:[]*:\d*[^\d\s/"@][^\s"]*|[^\s/"?]*)@`)
 	// pathOfURL matches a URL up to its host, and then its path and fragment. A URL without a scheme counts after a method.
-	pathOfURL = regexp.MustCompile(`(\w:\\?/\\?/[^\s/\\"?#]+|` +
+	pathOfURL = regexp.MustCompile(`(:\\?/\\?/[^\s/\\"?#]+|(?i:https?|wss?):\\?/\\?/[^\s/\\"?#]*|` +
 		`\b(?:(?:Get|Head|Post|Put|Patch|Delete|parse) \\*"|(?:GET|HEAD|POST|PUT|PATCH|DELETE) )[\w.-]*(?::\d+)?)((?:\\?/|#)[^\s"?]*)`)
 	// spaceInPath matches a masked path that continues after a space, up to the quote with which Go's errors end a URL.
 	spaceInPath = regexp.MustCompile(`("\w+://[^\s"]*/…) [^"\n]*(": )`)

@@ -54,6 +54,8 @@ func TestMaskURLs_keeps_only_the_host_and_the_public_start_of_a_path(t *testing.
 		{`Post "https://h/v1/api-S": EOF`, `Post "https://h/v1/…": EOF`},
 		{`Post "https://h/v1/chat/completions": EOF`, `Post "https://h/v1/chat/completions": EOF`},
 		{`Post "hooks.test/S": unsupported protocol scheme ""`, `Post "hooks.test/…": unsupported protocol scheme ""`},
+		{`Post "https:///services/S": http: no Host in request URL`, `Post "https:///…": http: no Host in request URL`},
+		{`parse "://hooks.test/S": missing protocol scheme`, `parse "://hooks.test/…": missing protocol scheme`},
 		{`Post "htps://h/S": unsupported protocol scheme`, `Post "htps://h/…": unsupported protocol scheme`},
 		{`Get "https://S:***@h/": EOF`, `Get "https://…@h/": EOF`},
 		{`tool: "Get \"https://h/S\": EOF"`, `tool: "Get \"https://h/…\": EOF"`},

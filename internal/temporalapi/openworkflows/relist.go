@@ -86,7 +86,7 @@ func (r *relister) eventOf(run listedRun) notifier.Event {
 		WorkflowID: r.keeper.eventID(run.GetExecution().GetWorkflowId()), RunID: run.GetExecution().GetRunId(), WorkflowType: run.GetType().GetName(),
 	}
 	if parent := run.GetParentExecution().GetWorkflowId(); parent != "" {
-		ev.ParentID = r.keeper.eventID(parent)
+		ev.ParentID, ev.ParentRunID = r.keeper.eventID(parent), run.GetParentExecution().GetRunId()
 	}
 	if isDelayed := run.GetExecutionTime().AsTime().After(time.Now()); isDelayed {
 		ev.Status = notifier.StatusPending

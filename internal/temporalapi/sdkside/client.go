@@ -28,18 +28,18 @@ func HasPlugin(c client.Client, name string) bool {
 // PrecedeActivityInterceptors gives AfterInterceptors a position before the interceptors of a worker's client, for a
 // worker that has not started. It changes nothing for workflows.
 func PrecedeActivityInterceptors(worker any) {
-	list := field(field(reflect.ValueOf(worker), "registry"), "interceptors")
-	if all := unexported[[]interceptor.WorkerInterceptor](list); len(all) > 0 && all[0] != First {
-		*(*[]interceptor.WorkerInterceptor)(list.Addr().UnsafePointer()) = slices.Insert(all, 0, interceptor.WorkerInterceptor(new(firstOfActivities)))
+	// Change the list in place, because the SDK has already handed it to the poller of local activities.
+	all := unexported[[]interceptor.WorkerInterceptor](field(field(reflect.ValueOf(worker), "registry"), "interceptors"))
+	if len(all) > 0 && all[0] != First {
+		all[0] = &preceded{all[0]}
 	}
 }
 
-type firstOfActivities struct {
-	interceptor.WorkerInterceptorBase
-}
+// preceded is an interceptor that has First in front of it in the chain of each activity.
+type preceded struct{ interceptor.WorkerInterceptor }
 
-func (*firstOfActivities) InterceptActivity(ctx context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
-	return First.InterceptActivity(ctx, next)
+func (p *preceded) InterceptActivity(ctx context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
+	return First.InterceptActivity(ctx, p.WorkerInterceptor.InterceptActivity(ctx, next))
 }
 
 // ClientFinder is a client interceptor that finds the client, which the SDK does not give to plugins. It has to be the
