@@ -200,7 +200,7 @@ func TestErase_takes_a_workflow_without_events_for_open_if_a_run_has_a_record(t 
 	if report, _ := f.plugin.Erase(t.Context(), "acme/", worker.EraseOptions{}); !slices.Equal(report.Open, []string{"acme/waiting"}) {
 		t.Errorf("got %+v; want a refusal because of acme/waiting", report)
 	}
-	_, err = f.plugin.Erase(t.Context(), "acme/", worker.EraseOptions{Force: true})
+	_, err = f.plugin.Erase(t.Context(), "acme/", worker.EraseOptions{Temporal: knownRuns{}}) // Temporal has forgotten it
 	if left := f.keysOfUsers(); err != nil || len(left) > 0 {
 		t.Errorf("got %v and the keys %q; want none", err, left)
 	}

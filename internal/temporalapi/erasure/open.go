@@ -53,14 +53,14 @@ func (e *erasure) findOpen(ctx context.Context, t *tenant) (open []string, _ err
 	suspects := make(map[string]bool) // true if the events say that it is open
 	for id, w := range t.workflows {
 		if w.isOpen || e.Temporal != nil && len(w.logs) == 0 {
-			suspects[id] = w.isOpen
+			suspects[id] = w.isOpenByEvents()
 		}
 	}
 	if e.Temporal == nil {
 		return slices.Sorted(maps.Keys(suspects)), nil
 	}
 
-	err := e.listOpen(ctx, func(id string) { suspects[id] = t.workflows[id] != nil && t.workflows[id].isOpen })
+	err := e.listOpen(ctx, func(id string) { suspects[id] = t.workflows[id] != nil && t.workflows[id].isOpenByEvents() })
 	if err != nil {
 		return nil, fmt.Errorf("list the open workflows in Temporal: %w", err)
 	}

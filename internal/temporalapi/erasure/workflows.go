@@ -29,6 +29,9 @@ type workflow struct {
 	depth    int    // 0 for a workflow with the prefix, 1 for its unnamed child, and so on
 }
 
+// isOpenByEvents ignores the record, which can outlast its workflow by a TTL.
+func (w *workflow) isOpenByEvents() bool { return w.isOpen && len(w.logs) > 0 }
+
 // tenant has the workflows with the prefix, and their unnamed descendants.
 type tenant struct {
 	hasPrefix func(name string) bool
