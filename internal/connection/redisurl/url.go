@@ -83,7 +83,7 @@ var (
 	// realParameter matches a query that has a name like those of real parameters.
 	realParameter = regexp.MustCompile(`(?i)^\?(.*&)?(db|[a-z][\w.-]{2,})=`)
 	// realAddress matches an address that continues after its port or its database.
-	realAddress = regexp.MustCompile(`:\d{4,5}[/?#]|/\d+[?#]`)
+	realAddress = regexp.MustCompile(`:\d{4,5}[/?]|/\d+[?#]`)
 )
 
 // hasStrayAt reports whether the last @ of a URL can be behind its hosts, as in host/0?client_name=api@eu. That @ would

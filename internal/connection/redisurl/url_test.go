@@ -18,6 +18,7 @@ func TestParse_reads_every_kind_of_URL(t *testing.T) {
 		"rediss://h":                          {Kind: Standalone, TLS: true, Addrs: []string{"h:6379"}},
 		"redis://u:p%2F%40%3A%25@h":           {Kind: Standalone, Username: "u", Password: "p/@:%", Addrs: []string{"h:6379"}},
 		"redis://:a@b:c/d?e#f^@h":             {Kind: Standalone, Password: "a@b:c/d?e#f^", Addrs: []string{"h:6379"}},
+		"redis://u:2024#Winter@h":             {Kind: Standalone, Username: "u", Password: "2024#Winter", Addrs: []string{"h:6379"}},
 		"redis://u:12345@h":                   {Kind: Standalone, Username: "u", Password: "12345", Addrs: []string{"h:6379"}},
 		"redis+sentinel://u:12/ab@h":          {Kind: Sentinel, Username: "u", Password: "12/ab", Addrs: []string{"h:26379"}},
 		"redis://h/0":                         {Kind: Standalone, Addrs: []string{"h:6379"}, HasDB: true},
