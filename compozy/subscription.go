@@ -32,7 +32,7 @@ func (s *subscription[M, X]) listenToChannel(channel string) error {
 	if !ofWorkflow {
 		return s.listenPlain(s.system.channels, channel)
 	}
-	log, err := s.system.hub.Subscribe(s.ctx, id)
+	log, err := s.system.hub.Subscribe(s.ctx, id, notifier.WithStatusSource(nil)) // a channel has only what is published
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (s *subscription[M, X]) listenToPattern(pattern string) error {
 		return err
 	}
 	if mayMatchWorkflows(pattern) {
-		all, err := s.system.hub.SubscribeAll(s.ctx)
+		all, err := s.system.hub.SubscribeAll(s.ctx, notifier.WithStatusSource(nil))
 		if err != nil {
 			return err
 		}
