@@ -97,3 +97,15 @@ func TestWorkflow_has_what_the_source_knows_if_the_visitor_may_read_it(t *testin
 		t.Error("the source was queried for a workflow that the visitor may not read")
 	}
 }
+
+func TestTask_that_outlives_its_workflow_has_an_end(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{})
+	f.publish("w", running, success, task("charge", notifier.StatusRunning))
+	events, _ := f.follow(streamRequest{workflow: "w"})
+	expect(t, events, "charge RUNNING", "charge CANCELED", " SUCCESS")
+	var state workflowState
+	if f.get("/workflow?id=w", &state); len(state.Events) != 1 || state.Events[0].Status != notifier.StatusCanceled {
+		t.Errorf("got %+v; want one task that is CANCELED", state.Events)
+	}
+}
