@@ -4,6 +4,7 @@ package notifier
 // scheduled does not speak for the others. The zero value is ready for use.
 type calls struct {
 	overlap bool
+	first   int64           // the latest call that is known to have started while no other was open
 	open    map[int64]State // the earlier calls that have no final status, by Event.Call
 	ended   map[int64]bool  // the other earlier calls, whose late events are ignored
 	failed  State           // the first call that has overlapped with another and has failed for good; zero if none has
@@ -12,6 +13,14 @@ type calls struct {
 // apply records an event. last is the state of the last call before that event.
 func (c *calls) apply(ev *Event, last State) {
 	c.overlap = c.overlap || ev.Overlaps
+	// Only the workflow's own events have Overlaps. A reader may add CANCELED itself, at the end of the workflow.
+	startedAlone := !ev.Overlaps && ev.Attempt == 0 && (ev.Status == StatusPending || ev.Final && ev.Status != StatusCanceled)
+	if startedAlone && ev.Call > c.first {
+		c.first = ev.Call
+		if c.failed.Event().Call < c.first { // the workflow has tried again
+			c.failed = State{}
+		}
+	}
 	state := last
 	switch lastCall := last.Event().Call; {
 	case ev.Call > lastCall:
@@ -27,7 +36,7 @@ func (c *calls) apply(ev *Event, last State) {
 		state.apply(ev)
 		c.keep(state)
 	}
-	if ev.Overlaps && state.Final && state.Status.Failure() && c.failed.Status == "" {
+	if ev.Overlaps && ev.Call >= c.first && state.Final && state.Status.Failure() && c.failed.Status == "" {
 		c.failed = state
 	}
 }

@@ -19,7 +19,8 @@ func TestTask_shows_what_matters_most_of_its_calls(t *testing.T) {
 	}{
 		"a failure, and then a success": {[]Event{overlapping(1, StatusFailed), overlapping(2, StatusSuccess)}, StatusFailed},
 		"a success, and then a failure": {[]Event{overlapping(2, StatusSuccess), overlapping(1, StatusTimedOut)}, StatusTimedOut},
-		"a further call":                {[]Event{overlapping(1, StatusFailed), overlapping(2, StatusSuccess), alone(3, 0, StatusSuccess)}, StatusFailed},
+		"a further call":                {[]Event{overlapping(1, StatusFailed), overlapping(2, StatusSuccess), alone(3, 0, StatusSuccess)}, StatusSuccess},
+		"a further overlapping call":    {[]Event{overlapping(1, StatusFailed), overlapping(3, StatusPending), alone(3, 1, StatusSuccess)}, StatusFailed},
 		"an open call":                  {[]Event{alone(1, 1, StatusRunning), overlapping(2, StatusSuccess)}, StatusRunning},
 		"an open call, and the end":     {[]Event{alone(1, 1, StatusRunning), overlapping(2, StatusSuccess), ownAt(9, StatusFailed, "")}, StatusCanceled},
 		"a late event":                  {[]Event{overlapping(1, StatusSuccess), overlapping(2, StatusSuccess), alone(1, 1, StatusRunning)}, StatusSuccess},

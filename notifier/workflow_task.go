@@ -17,7 +17,7 @@ type Task struct {
 	Name         string
 	ActivityType string
 	// State is the state of the task's last activity call. If calls overlap, it is that of the first one that has failed
-	// for good. Without such a failure, the task is not done while any of them is open.
+	// for good, until a call starts after all have ended. Without such a failure, the task is not done while any of them is open.
 	State
 	// Try is the number of the latest attempt of the last call. It is the number that the activity's code sees, so it
 	// does not count requeues. It is 0 before the first attempt.
