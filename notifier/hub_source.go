@@ -24,8 +24,11 @@ type sources struct {
 	IsThrottled func() bool         // reports whether Temporal is at its rate limit
 
 	starts *querypace.Queue // the queries for new subscriptions
-	polls  *querypace.Queue // their later queries
-	lists  *querypace.Queue // the queries of overviews
+	// ends replaces starts if the log's run has ended. It keeps its rate at Temporal's rate limit, because a subscriber would
+	// otherwise take the end of an earlier run for its result.
+	ends  *querypace.Queue
+	polls *querypace.Queue // their later queries
+	lists *querypace.Queue // the queries of overviews
 }
 
 // The rates of the queues. A StatusEvery below its default raises them in proportion.
@@ -39,6 +42,7 @@ func newSources(statusEvery time.Duration) *sources {
 	isThrottled := func() bool { return s.IsThrottled() }
 	factor := int(max(defaultStatusEvery/statusEvery, 1))
 	s.starts = querypace.New(factor*startsPerSecond, isThrottled)
+	s.ends = querypace.New(factor*startsPerSecond, func() bool { return false })
 	s.polls = querypace.New(factor*pollsPerSecond, isThrottled)
 	s.lists = querypace.New(factor*pollsPerSecond, isThrottled)
 	return s

@@ -59,3 +59,19 @@ func TestHub_makes_few_queries_at_the_rate_limit_of_Temporal(t *testing.T) {
 		t.Errorf("got %d queries; want at most %d", got, most)
 	}
 }
+
+func TestHub_checks_ended_runs_despite_the_rate_limit_of_Temporal(t *testing.T) {
+	t.Parallel()
+	_, client := embedded(t)
+	p, h, source := openPublisher(t, client, PublisherOptions{}), openHub(t, client, SubscriberOptions{StatusEvery: time.Hour}), new(fakeSource)
+	h.sources.IsThrottled = func() bool { return true }
+	const workflows = 20
+	for i := range workflows {
+		mustPublish(t, p, final(strconv.Itoa(i), "", StatusSuccess))
+	}
+	mustFlush(t, p)
+	for i := range workflows {
+		mustSubscribe(t, h, strconv.Itoa(i), WithStatusSource(source))
+	}
+	testinfra.Eventually(t, "each run is checked", func() bool { return source.count() >= workflows })
+}

@@ -52,7 +52,7 @@ const OriginSource = "temporal"
 // task that waits for a lock stays WAITING while it is requeued. If Redis is unavailable at the beginning, Subscribe
 // uses source.
 //
-// A hub makes at most 50 queries a second for new subscriptions, and 20 for the others. So with many subscriptions, the
+// A hub makes at most 100 queries a second for new subscriptions, and 20 for the others. So with many subscriptions, the
 // queries for each become rarer.
 //
 // Subscriptions of a [Hub] to the same workflow id share the source that was given last. [Hub.Close]
