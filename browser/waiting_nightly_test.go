@@ -55,7 +55,7 @@ func TestPage_reports_a_frozen_server_and_recovers(t *testing.T) {
 	page := openPage(t, server.url+"?workflow=order")
 	page.waitForText("#facts", "Running")
 	page.run(`new MutationObserver(() => { window.hadBanner = true }).observe(document.getElementById('banner'), { childList: true })`)
-	time.Sleep(50 * time.Second) // longer than the page tolerates silence
+	<-time.After(50 * time.Second) // longer than the page tolerates silence
 	if get[bool](page, `Boolean(window.hadBanner)`) {
 		t.Fatal("the page has reported a quiet server as lost")
 	}

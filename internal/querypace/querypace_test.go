@@ -32,7 +32,7 @@ func TestQueue_bounds_the_queries_of_any_number_of_callers(t *testing.T) {
 					callers.Go(func() {
 						if done, err := q.Wait(ctx); err == nil {
 							queries.Add(1)
-							time.Sleep(test.takes)
+							<-time.After(test.takes)
 							done()
 						}
 					})
@@ -60,7 +60,7 @@ func TestTry_fails_beyond_the_bounds(t *testing.T) {
 		if _, ok := q.Try(); ok {
 			t.Error("got a query beyond the burst")
 		}
-		time.Sleep(time.Second)
+		<-time.After(time.Second)
 		if _, ok := q.Try(); !ok {
 			t.Error("got no query after a second")
 		}

@@ -32,7 +32,7 @@ func TestConditions_blame_no_worker_for_a_queue_limit_in_an_outage(t *testing.T)
 				if test.wasRead {
 					reader.Latest()
 				}
-				time.Sleep(time.Hour)
+				<-time.After(time.Hour)
 				outage = notifier.ErrUnavailable
 
 				var w notifier.Workflow

@@ -47,7 +47,7 @@ func TestInspector_shares_and_bounds_its_queries(t *testing.T) {
 				}
 				synctest.Wait()
 			}
-			time.Sleep(inspectEvery)
+			<-time.After(inspectEvery)
 		}
 		for i := range 1000 {
 			inspector.Latest(t.Context(), strconv.Itoa(i))
@@ -66,7 +66,7 @@ func TestInspector_does_without_details_if_no_worker_responds(t *testing.T) {
 		if got.Details != "" || got.QueueWithoutWorker != "contracts" || time.Since(began) > inspectionWait {
 			t.Errorf("got %+v after %v; want the missing worker within %v", got, time.Since(began), inspectionWait)
 		}
-		time.Sleep(inspectTimeout)
+		<-time.After(inspectTimeout)
 	})
 }
 
