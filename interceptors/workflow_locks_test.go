@@ -84,7 +84,9 @@ func TestActivityHasAtMostAThousandLocksAndLimits(t *testing.T) {
 			t.Parallel()
 			env := withKeys(t, "of the policy")
 			defer env.HoldLock("0")() // an accepted activity waits for its first lock, which is quicker than acquiring all
-			env.RegisterDelayedCallback(env.CancelWorkflow, time.Second)
+			if test.want == "" {
+				env.RegisterDelayedCallback(env.CancelWorkflow, time.Second)
+			}
 			err := runSteps(env, doNothing, func(ctx workflow.Context) error {
 				if test.hasPolicy {
 					ctx = interceptors.WithPolicy(ctx, interceptors.Policy{Lock: interceptors.On, LockKey: "keys"})

@@ -223,7 +223,7 @@ func TestAppend_that_arrives_after_later_ones_changes_no_state(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The log keeps only the late copies.
-	log := &eventLog{client: client, space: space, length: 2, tasks: 100, retention: time.Hour}
+	log := &eventLog{client: client, space: space, mark: markOf(client, space.Namespace()), length: 2, tasks: 100, retention: time.Hour}
 	batchOf := func(number int64, reason string, s Status) []*batch {
 		b := &batch{workflowID: "w"}
 		for i, ev := range []Event{status("w", "a", 1, s), progress("w", "a")} {

@@ -135,7 +135,7 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 		},
 		"an earlier release": {
 			stub: stub{version: "1.31.0", options: known, polling: []string{"with", "earlier"}, workers: workers},
-			how:  statusWarn, text: "2 of 2 have the plugin; upgrade earlier before workflows call WithLock or WithLimit",
+			how:  statusWarn, text: "2 of 2 have the plugin; stop or upgrade earlier: releases before 0.4.0 ignore the locks",
 			attempts: statusOK,
 		},
 		"no one": {
