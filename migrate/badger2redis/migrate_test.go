@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -281,7 +282,7 @@ func TestNewest_selects_by_the_last_write(t *testing.T) {
 			{newest: "4", keys: "config:" + numberedID(19) + " config:a config:z metadata:m"},
 		} {
 			redis.migrateWithInput(bytes.NewReader(backup), "--verify", "--newest", step.newest, source).wantCode(exitOK)
-			if got := strings.ReplaceAll(strings.Join(server.Keys(), " "), defaultNamespace+":", ""); got != step.keys {
+			if got := strings.ReplaceAll(strings.Join(withoutProbe(server.Keys()), " "), defaultNamespace+":", ""); got != step.keys {
 				t.Errorf("--newest %s %s copied %s; want %s", step.newest, source, got, step.keys)
 			}
 		}
@@ -337,4 +338,9 @@ func TestEntry_that_expires_during_the_run_is_neither_copied_nor_missing(t *test
 	}))
 	const found, same = false, false
 	wantCounts(t, "configs", resultOf(expired, found, same), counts{})
+}
+
+// withoutProbe leaves out the key of the health monitor, which probes miniredis because that rejects INFO memory.
+func withoutProbe(keys []string) []string {
+	return slices.DeleteFunc(keys, func(key string) bool { return strings.Contains(key, ":@health:") })
 }

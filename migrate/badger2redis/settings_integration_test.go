@@ -58,7 +58,7 @@ func TestSettings_decide_how_configs_and_metadata_are_stored(t *testing.T) {
 		to, server := startEmbedded(t)
 		to.with(test.env).migrate(append(strings.Fields(test.flags), "--verify", dir)...).wantCode(exitOK)
 		for i, suffix := range []string{":config:a", ":metadata:a"} {
-			key := server.Keys()[i]
+			key := withoutProbe(server.Keys())[i]
 			got := stored{prefix: strings.TrimSuffix(key, suffix), ttl: server.TTL(key), form: formOf(to.client.Get(t.Context(), key).Val())}
 			if got != test.want {
 				t.Errorf("%s %v: %s is %v; want %v", test.flags, test.env, key, got, test.want)

@@ -83,7 +83,7 @@ func TestCompare_alternates_and_counts_operations(t *testing.T) {
 	if err != nil || len(rounds) != 2 || len(rounds[0].Ours) != 4 || len(rounds[1].Theirs) != 4 {
 		t.Errorf("got %v, %v", rounds, err)
 	}
-	if got, want := order.String(), "aaaabb"+"bbaaaa"+"bbaaaa"+"aaaabb"+"aaaabb"+"bbaaaa"; got != want {
+	if got, want := order.String(), "aaaabbbb"+"bbbbaaaa"+"bbbbaaaa"+"aaaabbbb"+"aaaabbbb"+"bbbbaaaa"; got != want {
 		t.Errorf("got %s; want %s", got, want)
 	}
 	if n := plan.Operations(env); n != 12 {
