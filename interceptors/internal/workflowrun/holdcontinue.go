@@ -19,9 +19,8 @@ import (
 // be lost. That rules out the activity that releases. Instead, the worker releases the hold once Temporal has closed the run
 // (ending.go).
 
-// leaveToWorker arranges the release without a further workflow task, unless it has to wait for activities.
-// If it returns false, the caller
-// has to release the hold.
+// leaveToWorker arranges the release without a further workflow task, unless it has to wait for activities. If it returns
+// false, the caller has to release the hold.
 func (s *scope) leaveToWorker(ctx workflow.Context) bool {
 	if inTestEnvironment(ctx) { // there is no server that could confirm the end of the run
 		return false
@@ -119,7 +118,8 @@ func releaseLeft(ctx context.Context, w *Worker, server workflowservice.Workflow
 		ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 		defer cancel()
 		run := &commonpb.WorkflowExecution{WorkflowId: info.WorkflowExecution.ID, RunId: info.WorkflowExecution.RunID}
-		described, err := server.DescribeWorkflowExecution(ctx, &workflowservice.DescribeWorkflowExecutionRequest{Namespace: info.Namespace, Execution: run})
+		request := &workflowservice.DescribeWorkflowExecutionRequest{Namespace: info.Namespace, Execution: run}
+		described, err := server.DescribeWorkflowExecution(ctx, request)
 		return err != nil || len(described.GetPendingActivities()) > 0
 	})
 	for _, hold := range left {
