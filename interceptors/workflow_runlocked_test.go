@@ -81,7 +81,7 @@ func wantNothingHeld(t *testing.T, env *testsuite.WorkflowEnvironment) {
 	}
 }
 
-// Promise: All activities of one hold get the same fencing token
+// Promise: hold-has-one-token
 func TestActivitiesOfOneHoldShareItsLease(t *testing.T) {
 	t.Parallel()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
@@ -140,7 +140,7 @@ func TestHoldIsReleasedHoweverTheFunctionEnds(t *testing.T) {
 	}
 }
 
-// Promise: A release waits a minute at most for what was canceled
+// Promise: release-waits-a-minute
 func TestReleaseWaitsAMinuteForAChildThatIgnoresItsCancellation(t *testing.T) {
 	t.Parallel()
 	for waitForCancellation, want := range map[bool]time.Duration{false: time.Minute, true: time.Hour} {
@@ -196,7 +196,7 @@ func TestHoldWaitsInVirtualTime(t *testing.T) {
 	}
 }
 
-// Promise: RunLocked and WithLock of one name exclude each other
+// Promise: hold-excludes-lock
 func TestHoldsAndActivitiesOfOneNameExcludeEachOther(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -286,7 +286,7 @@ func TestCanceledWaiterOfAHoldRunsNothing(t *testing.T) {
 	wantNothingHeld(t, env)
 }
 
-// Promise: A lost lock of RunLocked is never silent
+// Promise: lost-hold-reported
 func TestLostHoldFailsTheNextActivityAndRunLocked(t *testing.T) {
 	t.Parallel()
 	errOwn := temporal.NewApplicationError("declined", "Declined")

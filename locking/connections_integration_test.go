@@ -16,7 +16,7 @@ import (
 
 // The clients are an application's own, whose pools hand out one dead connection after the other.
 //
-// Promise: A lease is kept for as long as a new connection reaches Redis
+// Promise: lease-survives-dead-connection
 func TestLease_outlives_the_connections_of_its_pool(t *testing.T) {
 	t.Parallel()
 	// The test counts renewals instead of racing against a TTL. A lease with the default TTL has time for five renewals

@@ -31,7 +31,7 @@ func stress(t *testing.T, set faultySet, fault masterFault) {
 	st.finish(oneHolder)
 }
 
-// Promise: Two leases of a resource are never valid at the same time
+// Promise: one-holder
 func TestLock_has_one_holder_during_faults_of_its_only_master(t *testing.T) {
 	t.Parallel()
 	for name, fault := range harmlessFaults {
@@ -63,7 +63,7 @@ func TestLock_has_one_holder_while_processes_are_killed(t *testing.T) {
 	}
 }
 
-// Promise: A limit of n has at most n valid leases at a time
+// Promise: at-most-n
 func TestLimit_holds_while_a_holder_is_killed_and_Redis_is_unavailable(t *testing.T) {
 	t.Parallel()
 	const permits = 2

@@ -17,7 +17,7 @@ import (
 // After a loss of data two processes may hold the lock, but a store that checks fencing tokens rejects the writes
 // of the first one.
 //
-// Promise: Fences rise, even if Redis loses all data
+// Promise: fences-rise
 func TestFences_rise(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -127,7 +127,7 @@ func TestLimit_makes_nobody_wait_while_permits_are_free(t *testing.T) {
 // One process takes each permit again as soon as it has released it, long before the request of a waiter who is far
 // from Redis arrives.
 //
-// Promise: No process starves while it waits for a place of a limit
+// Promise: no-starvation
 func TestLimit_serves_a_slow_waiter_beside_a_greedy_process(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ masters, permits int }{{masters: 1, permits: 1}, {masters: 1, permits: 4}, {masters: 3, permits: 4}} {

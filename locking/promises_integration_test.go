@@ -20,7 +20,7 @@ import (
 
 // A gets no more replies of its masters. When its lock has expired there, B gets it.
 //
-// Promise: A lease ends before Redis gives the lock to another
+// Promise: lease-ends-first
 func TestPromise_a_lease_ends_before_another_holds_it(t *testing.T) {
 	t.Parallel()
 	for _, masters := range []int{1, 3} {
@@ -65,7 +65,7 @@ func TestPromise_a_majority_stores_each_fencing_token(t *testing.T) {
 // B reads the clocks of the masters over a slow connection, so they seem to be behind. Then A gets a lease, the
 // masters lose their counters, and B gets the next lease.
 //
-// Promise: Fences rise, even if Redis loses all data
+// Promise: fences-rise
 func TestPromise_fencing_tokens_rise_after_a_flush_although_a_process_read_the_clocks_late(t *testing.T) {
 	t.Parallel()
 	const replyDelay = time.Second

@@ -11,7 +11,7 @@ import (
 	"github.com/compozy/temporal-redis/testsuite/contract"
 )
 
-// Promise: Subscribers get the events of a workflow in the order in which Redis got them
+// Promise: events-in-order
 func TestPubSub_on_redis_server(t *testing.T) {
 	t.Parallel()
 	client := redistest.Shared(t).Client(t)

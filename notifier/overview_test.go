@@ -93,7 +93,7 @@ func TestOverview_follows_old_and_new_workflows(t *testing.T) {
 	f.waitFor(o, map[string]string{"old": "RUNNING ", "new": "SUCCESS "})
 }
 
-// Promise: Failed workflows stay in the list as long as Redis has their events
+// Promise: failed-stay-listed
 func TestOverview_keeps_failures_and_their_children_while_Redis_has_them(t *testing.T) {
 	t.Parallel()
 	f := newOverviewTest(t)

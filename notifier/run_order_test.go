@@ -69,7 +69,7 @@ func TestRunOrder_does_not_depend_on_arrival_once_all_starts_are_known(t *testin
 	}
 }
 
-// Promise: The newest run is the one that Temporal started last
+// Promise: newest-run
 func TestObservers_show_the_whole_newest_run_after_any_order_of_arrival(t *testing.T) {
 	t.Parallel()
 	f := newOverviewTest(t)

@@ -134,7 +134,7 @@ func TestSubscribeAll_delivers_an_end_from_the_status_source(t *testing.T) {
 
 // The consumer is so slow that the workflow leaves the index before its events are taken.
 //
-// Promise: Subscribers that miss events get a gap event and the present statuses
+// Promise: gap-event
 func TestSubscribeAll_keeps_the_events_of_an_ended_workflow_for_a_slow_consumer(t *testing.T) {
 	t.Parallel()
 	const tasks = 100 // more than the channels to the consumer hold

@@ -134,7 +134,7 @@ func TestPublish_and_Subscribe_refuse_invalid_input(t *testing.T) {
 
 // After each gap, the snapshot in Redis has the tasks that the subscription has delivered before.
 //
-// Promise: Subscribers get each event once
+// Promise: events-once
 func TestSubscription_that_is_slow_gets_the_status_of_each_task_once(t *testing.T) {
 	t.Parallel()
 	const rounds, tasksPerRound = 3, 100
@@ -181,7 +181,7 @@ func TestSubscription_leaves_out_a_repeated_entry_whose_first_copy_was_trimmed(t
 	expect(t, receive(t, s, 1), []string{"next RUNNING"})
 }
 
-// Promise: Subscribers that miss events get a gap event and the present statuses
+// Promise: gap-event
 func TestSubscription_that_resumes_after_its_log_is_gone_gets_a_gap(t *testing.T) {
 	t.Parallel()
 	server, client := embedded(t)

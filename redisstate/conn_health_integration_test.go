@@ -82,7 +82,7 @@ func traffic(t *testing.T, conn *redisstate.Conn, callers int) (stop func()) {
 	}
 }
 
-// Promise: Workers notice within a second that Redis answers again
+// Promise: recovery-noticed
 func TestHealth_reports_an_outage_and_its_end(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

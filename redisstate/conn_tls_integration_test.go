@@ -73,7 +73,7 @@ func install(t *testing.T, from *redistest.Certificates, to redisstate.TLSOption
 	}
 }
 
-// Promise: New connections use the certificate and the authorities that the files contain at that time
+// Promise: new-certificate
 func TestConnections_use_replaced_certificates(t *testing.T) {
 	t.Parallel()
 	before, after := redistest.Start(t, redistest.WithMutualTLS()), redistest.Start(t, redistest.WithMutualTLS())

@@ -65,7 +65,7 @@ func savingConfigs(t *testing.T, client redis.UniversalClient) func(id string) e
 	}
 }
 
-// Promise: A write that would make Redis evict keys is rejected.
+// Promise: no-eviction
 func TestWrites_are_rejected_before_Redis_evicts(t *testing.T) {
 	t.Parallel()
 	for name, writer := range map[string]func(*testing.T, redis.UniversalClient) func(id string) error{

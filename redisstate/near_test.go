@@ -30,7 +30,7 @@ func wantCacheCounts(t *testing.T, reg prometheus.Registerer, want cacheCounts) 
 	}
 }
 
-// Promise: Workers serve referenced content from memory after its first read, also while Redis is unavailable
+// Promise: configs-in-memory
 func TestNearCache_serves_refs_without_Redis(t *testing.T) {
 	t.Parallel()
 	server := newServer(t)

@@ -16,7 +16,7 @@ import (
 // Another process writes the same id before one of the requests of Set. In the end the references of
 // both are readable.
 //
-// Promise: Overwritten content stays readable for its references until it expires
+// Promise: overwritten-config-stays
 func TestSet_keeps_references_of_other_processes_readable(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

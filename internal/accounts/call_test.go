@@ -121,7 +121,7 @@ func TestRejected_request_returns_to_the_line_with_its_age(t *testing.T) {
 	})
 }
 
-// Promise: After a 503, a request is sent again only if
+// Promise: after-503
 func TestRequest_is_sent_again_only_if_that_is_safe_and_may_help(t *testing.T) {
 	const model = `{"model":"m"}`
 	for _, c := range []struct {

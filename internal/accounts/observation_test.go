@@ -174,7 +174,7 @@ func drawReply(t *rapid.T) reply {
 	return r
 }
 
-// Promise: Whatever the headers say, the transport sends another request
+// Promise: headers-are-bounded
 func TestAccount_sends_again_within_MaxWait_whatever_the_headers_say(t *testing.T) {
 	t.Parallel()
 	rapid.Check(t, func(draw *rapid.T) {

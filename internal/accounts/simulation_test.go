@@ -153,7 +153,7 @@ func unenforced(reset float64) func() limiter {
 
 const second, minutes = time.Second, time.Minute
 
-// Promise: Sporadic errors and requests that are always rejected do not slow down other requests
+// Promise: sporadic-429s
 func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 	simulate(t, map[string]simulation{
 		"no errors":                      {lasts: minutes, callers: 20, latency: 2, used: 0.95},
@@ -173,7 +173,7 @@ func TestRejections_that_are_not_the_accounts_slow_nobody_else(t *testing.T) {
 	})
 }
 
-// Promise: A real limit or an outage slows all workers together
+// Promise: workers-slow-together
 // The other cases of this test are in simulation_nightly_test.go.
 func TestLimits_without_headers_are_found_by_rejections(t *testing.T) {
 	const long = 2 * minutes

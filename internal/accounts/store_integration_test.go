@@ -274,7 +274,7 @@ func awaitWaiter(t *testing.T, admin *Admin) (listed Status) {
 	return listed
 }
 
-// Promise: No credential, prompt or query string reaches Redis
+// Promise: no-credential-stored
 func TestAdmin_lists_finds_and_resumes_a_paused_account(t *testing.T) {
 	onEachDeployment(t, func(t *testing.T, store redisStore) {
 		admin := NewAdmin(store.client, store.space)

@@ -55,7 +55,7 @@ func TestRequest_with_room_costs_one_round_trip_before_it_is_sent(t *testing.T) 
 	})
 }
 
-// Promise: A worker sends the requests of an account by priority
+// Promise: requests-in-line
 func TestWorker_sends_by_priority_and_then_by_age(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.script(tokens(0))
@@ -88,7 +88,7 @@ func TestUrgentRequest_may_use_half_of_the_reserve(t *testing.T) {
 	}
 }
 
-// Promise: A large request is not starved
+// Promise: large-request-not-starved
 func TestLargeRequest_is_not_starved_by_the_small_ones_of_another_worker(t *testing.T) {
 	inScene(t, func(s *scene) {
 		s.script(tokens(0))

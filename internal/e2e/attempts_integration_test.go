@@ -21,7 +21,7 @@ import (
 
 // A worker with the plugin schedules the activity, and one without it runs the activity.
 //
-// Promise: No worker runs your code more often than you allowed
+// Promise: no-extra-runs
 func TestAttemptLimitHoldsIfOnlySomeWorkersHaveThePlugin(t *testing.T) {
 	t.Parallel()
 	const limit = 2

@@ -19,7 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// Promise: The code of an activity that was canceled or terminated during a wait of a second or more does not start
+// Promise: canceled-never-starts
 func TestActivityCanceledOrTerminatedWhileWaitingDoesNotStart(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ terminates, pluginOnWorker bool }{
@@ -106,7 +106,7 @@ func (s *setup) withdraw(ctx context.Context, t *testing.T, run client.WorkflowR
 	s.untilPending(ctx, t, run, "the activity is asked to cancel", func(a *pendingActivity) bool { return !isStarted(a) })
 }
 
-// Promise: The holder of a lock or of a permit by name is canceled within about 30 s after Temporal has given up on it
+// Promise: lost-holder-canceled
 func TestHolderThatHangsIsCanceledAfterItsHeartbeatTimeout(t *testing.T) {
 	t.Parallel()
 	wantLockOfHangingHolder(t, hangingHolder{heartbeatTimeout: 2 * time.Second})

@@ -24,7 +24,7 @@ import (
 	"github.com/compozy/temporal-redis/locking"
 )
 
-// Promise: A release waits a minute at most for what was canceled
+// Promise: release-waits-a-minute
 func TestReleaseWaitsAMinuteUnlessTheUserAsksForMore(t *testing.T) {
 	t.Parallel()
 	const patience = 90 * time.Second

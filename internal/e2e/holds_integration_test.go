@@ -55,7 +55,7 @@ func countEvents(h *history.History) (n int) {
 	return n
 }
 
-// Promise: Waiting for a hold adds no events to history
+// Promise: hold-adds-no-events
 func TestHoldIsWaitedForWithoutEvents(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -334,7 +334,7 @@ func TestHoldActivitiesInheritNoSettings(t *testing.T) {
 	}
 }
 
-// Promise: A hold survives its workers and an outage of Redis
+// Promise: hold-survives-workers
 func TestHoldSurvivesItsWorkersAndAnOutage(t *testing.T) {
 	t.Parallel()
 	const lockTTL = 2 * time.Second

@@ -30,7 +30,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 )
 
-// Promise: The hold of a workflow that has closed without a release is free within 90 s
+// Promise: hold-ends-with-workflow
 func TestHoldOfAClosedWorkflowIsFreed(t *testing.T) {
 	t.Parallel()
 	terminate := func(ctx context.Context, s *setup, run client.WorkflowRun) error {

@@ -94,7 +94,7 @@ func (s *setup) startSaga(ctx context.Context, t *testing.T, o sdkworker.Options
 	return run
 }
 
-// Promise: A new activity inside RunLocked waits for the canceled ones
+// Promise: hold-checked-at-start
 func TestCompensationInAHoldWaitsForTheCanceledActivity(t *testing.T) {
 	t.Parallel()
 	limit := holding{Permits: 1}

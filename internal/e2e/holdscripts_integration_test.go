@@ -56,7 +56,7 @@ func (s *setup) wantAgreement(ctx context.Context, t *testing.T, c comparison) {
 	}
 }
 
-// Promise: A release waits for the activities inside
+// Promise: release-waits
 func TestHoldEndsAsItsFunctionWouldWithoutIt(t *testing.T) {
 	t.Parallel()
 	for name, steps := range holdRows {
@@ -194,7 +194,7 @@ func (s *setup) compareRandomFunctions(ctx context.Context, t *testing.T, jobs *
 	}
 }
 
-// Promise: The function of a hold sees what it would see without the hold
+// Promise: hold-is-transparent
 func TestRandomWorkflowCodeHasTheSameOutcomeWithAndWithoutAHold(t *testing.T) {
 	t.Parallel()
 	s := newSetup(t, redistest.Shared(t).URL())

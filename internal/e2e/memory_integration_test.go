@@ -13,7 +13,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// Promise: Old events are dropped so that activities keep running
+// Promise: events-make-room
 func TestActivityRunsInARedisThatIsFullOfEvents(t *testing.T) {
 	t.Parallel()
 	const maxMemory, workflows, eventsEach, eventBytes = 6 << 20, 200, 10, 4000

@@ -31,7 +31,7 @@ const (
 	floodPayload  = 50_000     // bytes
 )
 
-// Promise: Old events are dropped so that activities keep running
+// Promise: events-make-room
 func TestEventsOfTenTimesTheMemoryStopNoWork(t *testing.T) {
 	for _, policy := range []string{"noeviction", "volatile-lru"} {
 		limit := []redistest.Option{redistest.WithConfig("maxmemory", strconv.Itoa(floodedMemory)), redistest.WithConfig("maxmemory-policy", policy)}

@@ -205,7 +205,7 @@ func (s *setup) terminateAtEnd(t *testing.T, id string) {
 	t.Cleanup(func() { _ = s.client.TerminateWorkflow(context.Background(), id, "", "the test is over") })
 }
 
-// Promise: What an open workflow has used or received does not expire.
+// Promise: open-workflows-keep-data
 func TestOpenWorkflowsKeepTheirData(t *testing.T) {
 	t.Parallel()
 	ctx, namespace := testContext(t), newID()

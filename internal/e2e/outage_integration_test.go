@@ -85,7 +85,7 @@ func throughOutage(ctx workflow.Context, ref redisstate.Ref) error {
 // An outage of Redis pauses a workflow with Compozy's activity options, and nothing fails: the
 // user's code runs as often as without the outage.
 //
-// Promise: An outage fails no activity whose code has not begun
+// Promise: outage-fails-nothing
 func TestOutagePausesAWorkflow(t *testing.T) {
 	t.Parallel()
 	var all sync.WaitGroup // in parallel, since each one mostly waits
@@ -228,7 +228,7 @@ func (fault outage) checkReports(t *testing.T, s *setup, log *telemetrytest.Log)
 	}
 }
 
-// Promise: A worker that stops, or that alone has no Redis, hands its waiting activities to others
+// Promise: waiters-move-on
 func TestAnotherWorkerTakesOverAWaitingActivity(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
@@ -263,7 +263,7 @@ func TestAnotherWorkerTakesOverAWaitingActivity(t *testing.T) {
 	}
 }
 
-// Promise: Signals, queries, cancellation and termination work while an activity waits
+// Promise: signals-during-outage
 func TestWorkflowsRespondDuringAnOutage(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

@@ -160,7 +160,7 @@ func (c *succeeding) wantRuns(ctx context.Context, t *testing.T, run client.Work
 // While an activity waits for Redis, signals, queries, cancellation and termination of its
 // workflow work. The last two also end the wait immediately.
 //
-// Promise: Signals, queries, cancellation and termination work while an activity waits
+// Promise: signals-during-outage
 func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

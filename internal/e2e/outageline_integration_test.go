@@ -66,7 +66,7 @@ func nameOn(ctx context.Context, t *testing.T, cluster *redistest.Cluster, maste
 	}
 }
 
-// Promise: While one master of a Cluster is unusable, the waiters for its locks and limits wait for Redis
+// Promise: one-master-down
 func TestLinesOnAnUnusableMasterWaitForRedis(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

@@ -404,7 +404,7 @@ func wantEnoughCompared(t *testing.T, compared, all int) {
 // Random activities run on a worker without the plugin and on one with it, with a config and some with a
 // lock. A pair is not compared if a stalled server has lost or delayed one of its tasks, heartbeats or results.
 //
-// Promise: While Redis answers, an activity behaves as on a worker without the plugin
+// Promise: same-as-without-plugin
 func TestUndocumented_ActivitiesBehaveAsWithoutThePlugin(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

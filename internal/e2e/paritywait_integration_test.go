@@ -285,7 +285,7 @@ func needsOnlyRedis(a *retried) { a.Policy = needsRedis }
 
 // These rows allow for a busy machine. The nightly ones are exact.
 //
-// Promise: After a wait, an activity has the same retries and backoffs as without it
+// Promise: same-retries
 func TestUndocumented_RetriesAfterAWaitAreAsWithoutThePlugin(t *testing.T) {
 	t.Parallel()
 	const noise = 15 * time.Second

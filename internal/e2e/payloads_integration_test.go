@@ -176,7 +176,7 @@ func echoOnce(ctx workflow.Context, text string) (string, error) {
 	return text, err
 }
 
-// Promise: A payload for which history has no room waits for Redis, and its activity gets more time
+// Promise: payloads-wait
 func TestLargeResultWaitsForRedis(t *testing.T) {
 	t.Parallel()
 	returnDuringAnOutage(t, 1_700_000) // too large for history only in base64

@@ -25,7 +25,7 @@ import (
 
 // Workflows and activities share the task queue here, so the server offers eager activities.
 //
-// Promise: The backlog of a queue limit stays in Temporal, and costs no requests
+// Promise: backlog-in-temporal
 func TestQueueLimitLeavesTheBacklogInTemporal(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -93,7 +93,7 @@ func TestQueueLimitIsReleasedWhenAResultIsPending(t *testing.T) {
 	must(t, run.Get(ctx, nil))
 }
 
-// Promise: Nothing starts under a limit while its budget is in debt or a backoff lasts
+// Promise: nothing-starts-in-debt
 func TestSpendAndBackoffDelayAllWorkers(t *testing.T) {
 	t.Parallel()
 	const delay, tokensPerSecond = 2 * time.Second, 1000

@@ -49,7 +49,7 @@ func (*refusal) Error() string { return "not today" }
 // The last status of a run is that of Temporal's history, even if the workflow's code returned
 // something else.
 //
-// Promise: The final event of a run says what Temporal's history says
+// Promise: final-event
 func TestTheLastStatusIsThatOfTheHistory(t *testing.T) {
 	t.Parallel()
 	failOnPanic := sdkworker.Options{WorkflowPanicPolicy: sdkworker.FailWorkflow}

@@ -36,7 +36,7 @@ func timeLeft(ctx context.Context) time.Duration {
 	return time.Until(deadline)
 }
 
-// Promise: An outage uses none of your attempts and time-outs
+// Promise: outage-uses-no-attempts
 func TestUndocumented_WaitTakesNeitherTimeNorSlot(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -78,7 +78,7 @@ func TestUndocumented_WaitTakesNeitherTimeNorSlot(t *testing.T) {
 	}
 }
 
-// Promise: Activities that wait take no slot
+// Promise: waiters-take-no-slot
 func TestUndocumented_WaitFreesSlotsOfAProgramsTuner(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -287,7 +287,7 @@ func TestAsyncActivityGetsItsWaitAddedToStartToClose(t *testing.T) {
 	must(t, run.Get(ctx, nil))
 }
 
-// Promise: Calls of the plugin's stores in your activity wait for Redis, and get more time
+// Promise: stores-wait
 func TestUndocumented_WaitInTheCodeGetsMoreTime(t *testing.T) {
 	t.Parallel()
 	saveDuringAnOutage(t, (*faultproxy.Proxy).ResetCommands)

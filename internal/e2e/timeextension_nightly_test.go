@@ -112,7 +112,7 @@ func TestWaitForALockCountsAgainstScheduleToCloseOnly(t *testing.T) {
 
 // The outage is longer than schedule-to-close, after which the server retries no attempt that fails.
 //
-// Promise: A worker that stops, or that alone has no Redis, hands its waiting activities to others
+// Promise: waiters-move-on
 func TestUndocumented_WaitResumesOnAnotherWorker(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

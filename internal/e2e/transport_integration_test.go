@@ -68,7 +68,7 @@ func (s *setup) untilWaitingForAccount(ctx context.Context, t *testing.T, run cl
 
 // The Retry-After is longer than both timeouts.
 //
-// Promise: A wait for a provider uses no attempt and no start-to-close time
+// Promise: provider-wait
 func TestTransportWaitsOutARejectionInOneAttempt(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -161,7 +161,7 @@ func TestTransportSendsByTemporalsPriority(t *testing.T) {
 	}
 }
 
-// Promise: Redis fails no request to a provider
+// Promise: redis-fails-no-request
 func TestTransportContinuesInAnOutage(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

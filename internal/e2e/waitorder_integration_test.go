@@ -19,7 +19,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// Promise: The waiters of a worker get a lock or permit by priority, and then by age
+// Promise: waiters-by-priority
 func TestWaitersStartByPriorityThenByAge(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
@@ -101,7 +101,7 @@ func TestWaiterPublishesOnceHoweverOftenItIsRequeued(t *testing.T) {
 	}
 }
 
-// Promise: An activity holds no permit while it waits for another limit
+// Promise: no-permit-while-waiting
 func TestTenantAtItsLimitLeavesTheSharedPermitsToOthers(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)

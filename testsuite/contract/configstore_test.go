@@ -17,7 +17,7 @@ func embeddedConfigs(tb testing.TB) ConfigStoreBackend {
 	return ConfigStoreOnRedis(tb, embedded(tb))
 }
 
-// Promise: A read by reference returns exactly the referenced content, or an error
+// Promise: exact-config
 func TestConfigStore_on_embedded_Redis(t *testing.T) {
 	t.Parallel()
 	tally := ConfigStore(t, embeddedConfigs)

@@ -123,7 +123,7 @@ func (d *deployment) awaitQuestions(s *fakeSentinel) {
 	d.await("questions to a sentinel", func() bool { return s.asked.Load() >= enough })
 }
 
-// Promise: No client reads from the old master after another one has used the new master
+// Promise: old-master-unused
 func TestClients_never_use_two_masters_at_once(t *testing.T) {
 	t.Parallel()
 	d := newDeployment(t)

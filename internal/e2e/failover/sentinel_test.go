@@ -15,7 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
-// Promise: The commands of a planned failover lose no config and fail no workflow
+// Promise: planned-failover
 func TestPlanned_failover_of_the_manual(t *testing.T) {
 	group := createSentinel(t)
 	l := group.startLoad()
@@ -41,7 +41,7 @@ func TestPlanned_failover_of_the_manual(t *testing.T) {
 	}
 }
 
-// Promise: The commands of a planned failover lose nothing behind a proxy either
+// Promise: planned-failover
 func TestPlanned_failover_of_the_manual_behind_a_proxy(t *testing.T) {
 	group := createSentinel(t)
 	for _, node := range group.nodes { // so that each write to the old master shows as a lost config

@@ -179,7 +179,7 @@ func TestFleet_queries_Temporal_as_often_as_one_worker(t *testing.T) {
 	})
 }
 
-// Promise: The hold of a workflow that has closed without a release is free within 90 s
+// Promise: hold-ends-with-workflow
 func TestHold_of_a_closed_workflow_is_freed_within_90_s_despite_faults(t *testing.T) {
 	t.Parallel()
 	wrongNotes := func(offset time.Duration) func(*sharedState) {
