@@ -44,6 +44,8 @@ type fakeMasters struct {
 	clock   skewedClock   // of the Managers
 	wakeUps chan struct{} // a send wakes one waiter
 
+	quarantine time.Duration // for how long after started they grant no locks
+
 	mu      sync.Mutex
 	locks   map[string]*fakeState
 	calls   map[string][]time.Duration      // by operation: times since started
@@ -138,6 +140,9 @@ type fakeLock struct {
 func (l *fakeLock) obtain(ctx context.Context, ttl time.Duration) (fence uint64, err error) {
 	err = l.call(ctx, "obtain", func() error {
 		s := l.state
+		if left := l.quarantine - time.Since(l.started); left > 0 {
+			return &refusal{grantsIn: left}
+		}
 		if s.held() && s.holder != l.token {
 			return new(refusal)
 		}

@@ -30,7 +30,7 @@ type Options struct {
 	// a third of TTL (10 s).
 	RenewEvery time.Duration
 	// Wait is how long Acquire waits for a held resource, unless WithWait sets another time.
-	// Defaults to 10 s.
+	// Defaults to 10 s, counted from the end of a Quarantine if there is one.
 	Wait time.Duration
 	// Quarantine is how long a restarted master grants no locks, because it may have lost leases. Set it to at
 	// least the longest TTL that any process uses. A negative value disables it, and a restart can then lead to two

@@ -1,6 +1,44 @@
 package locking
 
-import "testing"
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestDefault_wait_outlasts_a_quarantine(t *testing.T) {
+	t.Parallel()
+	const quarantine = 3 * DefaultWait
+	for name, test := range map[string]struct {
+		options  Options
+		option   Option
+		deadline time.Duration
+		want     error
+	}{
+		"no wait is set": {},
+		"Options.Wait":   {options: Options{Wait: DefaultWait}, want: ErrNotAcquired},
+		"WithWait":       {option: WithWait(DefaultWait), want: ErrNotAcquired},
+		"WithDeadline":   {deadline: 2 * DefaultWait, want: ErrNotAcquired},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				fake := newFake()
+				fake.quarantine = quarantine
+				m, option := fake.manager(t, test.options), test.option
+				if test.deadline > 0 {
+					option = WithDeadline(time.Now().Add(test.deadline))
+				}
+				first, behindIt := acquireAsync(t.Context(), m, "r", option), acquireAsync(t.Context(), m, "r", option)
+				wantErr(t, <-first, test.want)
+				wantErr(t, <-behindIt, test.want)
+				if waited := time.Since(fake.started); test.want != nil && waited >= quarantine {
+					t.Errorf("the calls gave up after %v; want them to end before the quarantine", waited)
+				}
+			})
+		})
+	}
+}
 
 // A Redis that starts with an append-only file for the first time is empty.
 func TestQuarantine_applies_unless_both_processes_have_an_append_only_file(t *testing.T) {

@@ -75,7 +75,7 @@ func Again(lost *Lease) Option {
 // WithWait sets how long Acquire waits for a held resource; 0 means one attempt. Defaults to
 // [Options.Wait].
 func WithWait(wait time.Duration) Option {
-	return func(r *request) { r.wait = min(wait, forever) }
+	return func(r *request) { r.wait, r.hasDefaultWait = min(wait, forever), false }
 }
 
 // Waiting describes an Acquire that waits.
@@ -117,6 +117,8 @@ type request struct {
 	onWait   func(Waiting)
 	deadline time.Time // see WithDeadline; zero if there is no deadline
 	err      error     // set by an option that got an invalid argument
+
+	hasDefaultWait bool // the program has set no wait; see acquisition.outwaitQuarantine
 }
 
 // noPermit is the permit number of a plain lock. The permits of a limit are numbered from 1.
