@@ -4,13 +4,17 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/compozy/temporal-redis/internal/testinfra"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -47,6 +51,35 @@ func TestStream_that_resumes_by_its_URL_ends_the_tasks_of_the_earlier_stream(t *
 	f.publish("w", notifier.Event{Status: notifier.StatusPending}, success)
 	events, _ = f.follow(streamRequest{workflow: "w", query: "&after=" + url.QueryEscape(last)})
 	expect(t, events, "charge CANCELED", " SUCCESS")
+}
+
+func TestStream_that_resumes_ends_if_it_cannot_read_what_the_client_has_got(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{})
+	var failsQueries atomic.Bool
+	f.ofHub.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+		if isOfRequest := ctx.Value(http.ServerContextKey) != nil; isOfRequest && failsQueries.CompareAndSwap(true, false) {
+			return io.EOF
+		}
+		return send(ctx, cmds)
+	}))
+	f.publish("w", task("charge", notifier.StatusRunning), running)
+	events, _ := f.follow(streamRequest{workflow: "w"})
+	last := expect(t, events, "charge RUNNING", " RUNNING")
+	f.publish("w", success)
+
+	failsQueries.Store(true)
+	response, err := http.Get(f.url + "/events?id=w&after=" + url.QueryEscape(last))
+	testinfra.Must(t, err)
+	defer response.Body.Close()
+	for lines := bufio.NewScanner(response.Body); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "data:") {
+			t.Fatalf("got %s; want the stream to end without events", lines.Text())
+		}
+	}
+	if response.StatusCode != http.StatusOK {
+		t.Errorf("got %s; want 200, after which a browser reconnects", response.Status)
+	}
 }
 
 func TestRows_reject_a_search_above_the_limit(t *testing.T) {
