@@ -89,6 +89,10 @@ func (o TLSOptions) config(t redisurl.Target, log *slog.Logger) (func() *tls.Con
 		config.MinVersion = max(config.MinVersion, tls.VersionTLS12)
 		return func() *tls.Config { return config }, nil
 	}
+	if o.CAFile == "" {
+		// Loading the system's certificates is slow, and would otherwise count against the first handshake's timeout.
+		_, _ = x509.SystemCertPool() // the handshake reports an error
+	}
 	files := &certificateFiles{options: o, log: log}
 	if err := files.read(); err != nil {
 		return nil, err
