@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs make targets in order, and prints at the end how long each took. It stops at the
+# Runs make targets in order, and prints at the end how long each took, and which tests failed. It stops at the
 # first failure; with -k it continues, and fails at the end.
 # usage: scripts/stages.sh [-k] TARGET...   (from make)
 set -uo pipefail
@@ -9,6 +9,9 @@ if [ "$1" = -k ]; then
 	keep_going=yes
 	shift
 fi
+FAILURES=$(mktemp) # see tests.sh
+export FAILURES
+trap 'rm -f "$FAILURES"' EXIT
 failed=""
 times=""
 begun=$SECONDS
@@ -21,5 +24,6 @@ done
 printf '\n%s%5d s  total\n' "$times" $((SECONDS - begun))
 if [ -n "$failed" ]; then
 	echo "failed:$failed"
+	cat "$FAILURES"
 	exit 1
 fi

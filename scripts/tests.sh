@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# Runs `go test` with the given flags in each module, and reports what failed.
+# Runs `go test` with the given flags in each module. A failed run ends by naming the failed tests, and the file with
+# their output.
 # usage: scripts/tests.sh -tags TAGS [GO TEST FLAG...]   (inside testservers, see the Makefile)
 #   AT_ONCE=1   how many of the nested modules run concurrently
+#   FAILURES=   a file for those names, which stages.sh prints last
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
@@ -16,8 +18,19 @@ test_module() {
 }
 export -f test_module
 
-code=0
-test_module . "$@" || code=1
-printf '%s\n' migrate examples/pgstate bench browser |
-	xargs -P "${AT_ONCE:-1}" -I MODULE bash -c 'test_module "$@"' - MODULE "$@" || code=1
-exit $code
+test_modules() {
+	local code=0
+	test_module . "$@" || code=1
+	printf '%s\n' migrate examples/pgstate bench browser |
+		xargs -P "${AT_ONCE:-1}" -I MODULE bash -c 'test_module "$@"' - MODULE "$@" || code=1
+	return $code
+}
+
+mkdir -p .build
+log=$PWD/.build/tests-$(date +%Y%m%d-%H%M%S).log # the next run must not overwrite the output of a rare failure
+if test_modules "$@" 2>&1 | tee "$log"; then
+	rm "$log"
+	exit
+fi
+scripts/failures.sh "$log" | if [ -n "${FAILURES:-}" ]; then cat >>"$FAILURES"; else cat; fi
+exit 1
