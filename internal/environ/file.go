@@ -1,6 +1,7 @@
 package environ
 
 import (
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"io/fs"
@@ -22,6 +23,9 @@ func ReadText(file string) (string, error) {
 	}
 	if err != nil {
 		return "", err
+	}
+	if bytes.Contains(content[:min(2, len(content))], []byte{0}) { // half of the first character
+		return "", errors.New("it seems to be UTF-16 without a byte-order mark; save it as UTF-8")
 	}
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
 	return normalizer.Replace(string(text)), err
