@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/worker"
 )
 
@@ -103,7 +104,7 @@ func TestDoctor_fails_if_Temporal_denies_the_listing_of_workflows(t *testing.T) 
 
 func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 	t.Parallel()
-	versions := map[string]string{"with": "0.4.0", "half": "0.4.0"}
+	versions := map[string]string{"with": testinfra.LastRelease, "half": worker.Version, "patch": "1.0.1", "minor": "0.17.0"}
 	info := func(identity string, status enums.WorkerStatus, plugins ...string) *workerpb.WorkerListInfo {
 		w := &workerpb.WorkerListInfo{WorkerIdentity: identity, Status: status}
 		for _, name := range plugins {
@@ -115,6 +116,7 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 	workers := []*workerpb.WorkerListInfo{
 		info("with", ended), info("with", running, "other", worker.Name), info("half", running, worker.Name), info("half", running),
 		info("without", running, "other"), info("gone", running), info("earlier", running, worker.Name),
+		info("patch", running, worker.Name), info("minor", running, worker.Name),
 	}
 	known, off := grpcstatus.Error(codes.NotFound, "no such workflow"), grpcstatus.Error(codes.Unimplemented, "switched off")
 	for name, test := range map[string]struct {
@@ -134,8 +136,8 @@ func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {
 			attempts: statusWarn,
 		},
 		"an earlier release": {
-			stub: stub{version: "1.31.0", options: known, polling: []string{"with", "earlier"}, workers: workers},
-			how:  statusWarn, text: "2 of 2 have the plugin; stop or upgrade earlier: releases before 0.4.0 ignore the locks",
+			stub: stub{version: "1.31.0", options: known, polling: []string{"with", "earlier", "patch", "minor"}, workers: workers},
+			how:  statusWarn, text: "4 of 4 have the plugin; stop or upgrade earlier, minor, patch: releases before " + testinfra.LastRelease,
 			attempts: statusOK,
 		},
 		"no one": {

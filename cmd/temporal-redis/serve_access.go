@@ -15,14 +15,10 @@ import (
 	"github.com/compozy/temporal-redis/internal/environ"
 )
 
-// tokenVariable is the variable with the token that protects the web UI.
-const tokenVariable = "TEMPORAL_REDIS_TOKEN"
-
 // checkAccess rejects a server without a token, unless it is only for this machine, or has --allow-all. A certificate or
 // an empty token shows that the server is meant for others too.
 func (v *serveCommand) checkAccess(env cli.Lookup) error {
-	const remedy = "set " + tokenVariable + " to require a password, or pass --allow-all if a proxy authenticates all visitors"
-	token, isSet := env(tokenVariable)
+	token, err := cli.Token(env)
 	hasCert := v.certFile != ""
 	hasKey := v.keyFile != ""
 	switch {
@@ -30,12 +26,12 @@ func (v *serveCommand) checkAccess(env cli.Lookup) error {
 		return errors.New("--tls-cert and --tls-key need each other")
 	case token != "", v.allowsAll:
 		return nil
-	case isSet:
-		return errors.New("the token is empty; " + remedy)
+	case err != nil:
+		return err
 	case !isLoopback(v.listen):
-		return fmt.Errorf("--listen %s is open to other machines; listen on 127.0.0.1, %s", v.listen, remedy)
+		return fmt.Errorf("--listen %s is open to other machines; listen on 127.0.0.1, %s", v.listen, cli.TokenRemedy)
 	case hasCert:
-		return errors.New("TLS only encrypts, so everybody who reaches the server could read all workflows; " + remedy)
+		return errors.New("TLS only encrypts, so everybody who reaches the server could read all workflows; " + cli.TokenRemedy)
 	}
 	return nil
 }
@@ -55,7 +51,7 @@ func (v *serveCommand) tlsConfig() (*tls.Config, error) {
 // guarded adds access control to handler. If a token is set, requests must have it. Otherwise they must have an allowed
 // Host header, which is any with --allow-all and no --host.
 func (v *serveCommand) guarded(handler http.Handler, env cli.Lookup) http.Handler {
-	token, _ := env(tokenVariable)
+	token, _ := env(cli.TokenVariable)
 	switch {
 	case token != "":
 		return requireToken(handler, token)
@@ -81,7 +77,7 @@ func requireHost(next http.Handler, names []string) http.Handler {
 		given := slices.ContainsFunc(names, func(name string) bool { return host != "" && hostName(name) == host })
 		if !local && !given && !isProbe(r) {
 			const refusal = "without a token, this server responds only to localhost; to allow this name, start it with --host %.100q, or set %s"
-			http.Error(w, fmt.Sprintf(refusal, host, tokenVariable), http.StatusForbidden)
+			http.Error(w, fmt.Sprintf(refusal, host, cli.TokenVariable), http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -81,7 +81,7 @@ func TestServe_requires_the_token(t *testing.T) {
 	p := newEventPublisher(t)
 	p.publish("order-17", "r", runs, taskRan)
 	env := p.env()
-	env[tokenVariable] = "C4n4ry"
+	env[cli.TokenVariable] = "C4n4ry"
 	url := startServe(t, env)
 	anonymous := func(*http.Request) {}
 	for name, test := range map[string]struct {
@@ -126,11 +126,11 @@ func TestServe_starts_without_a_token_only_for_this_machine_or_with_allow_all(t 
 		if err := v.checkAccess(clitest.LookupIn(nil)); err == nil || !strings.Contains(err.Error(), "--allow-all") {
 			t.Errorf("%s: got %v; want a refusal that names the remedies", v.listen, err)
 		}
-		must(t, v.checkAccess(clitest.LookupIn(map[string]string{tokenVariable: "C4n4ry"})))
+		must(t, v.checkAccess(clitest.LookupIn(map[string]string{cli.TokenVariable: "C4n4ry"})))
 		v.allowsAll = true
 		must(t, v.checkAccess(clitest.LookupIn(nil)))
 	}
-	code, _, err := runCLI(t, map[string]string{tokenVariable: " "}, "serve", "--listen", "127.0.0.1:0")
+	code, _, err := runCLI(t, map[string]string{cli.TokenVariable: " "}, "serve", "--listen", "127.0.0.1:0")
 	if code != exitUsage || !strings.Contains(err, "the token is empty; set TEMPORAL_REDIS_TOKEN") {
 		t.Errorf("got exit code %d, errors %q; want a refusal that names the remedies", code, err)
 	}

@@ -85,11 +85,12 @@ func (d *doctorCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup) 
 	options, err := d.TemporalOptions(env)
 	cli.WarnOfWrongPrefix(ctx, s, env, &d.Connection)
 	checkRedis(ctx, d, env)
+	checkEnvironment(d, env)
 	if err != nil {
 		d.add(statusFail, "temporal", "server", "%v", err)
 	} else if d.checksTemporal() {
 		checkQueueLimit(ctx, d, env)
-		checkTemporal(ctx, d, options)
+		checkTemporal(ctx, d, options, env)
 	}
 
 	slices.SortStableFunc(d.findings, func(x, y finding) int { return strings.Compare(x.Server, y.Server) })

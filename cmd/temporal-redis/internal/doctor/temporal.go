@@ -19,7 +19,7 @@ import (
 )
 
 // checkTemporal checks the Temporal server.
-func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options) {
+func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options, env cli.Lookup) {
 	ctx, disconnect := context.WithCancel(ctx)
 	defer disconnect()
 	c, err := cli.NewTemporalClient(ctx, options)
@@ -49,9 +49,12 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 			d.add(statusFail, "temporal", "workers", "%v", err)
 		}
 	}
+	checkEncryption(ctx, d, c.WorkflowService(), env)
 	if !d.speed {
 		return
 	}
+	bounded, cancel = context.WithTimeout(ctx, d.Timeout) // the checks above may have used up the time
+	defer cancel()
 	if err := checkSpeed(bounded, d, c); err != nil {
 		d.add(statusFail, "temporal", "speed", "the test workflow did not complete: %v; on a slow server, raise --timeout", err)
 		return

@@ -89,13 +89,16 @@ func checkWorkers(ctx context.Context, d *doctorCommand, c client.Client) error 
 	return nil
 }
 
+// oldestInFleet is the oldest release whose workers may run beside those of this version.
+const oldestInFleet = "1.0.2"
+
 // pluginState is what the heartbeats of a worker report about the plugin, from worst to best.
 type pluginState int
 
 const (
 	noHeartbeat pluginState = iota
 	noPlugin
-	oldPlugin // before 0.4.0, which is the first release that reports its version
+	oldPlugin // before oldestInFleet
 	currentPlugin
 )
 
@@ -117,7 +120,7 @@ func addWorkers(d *doctorCommand, polling map[string]bool, plugins map[string]pl
 		text += "; add it to the clients of " + strings.Join(without, ", ")
 	}
 	if old := identities[oldPlugin]; len(old) > 0 {
-		text += "; stop or upgrade " + strings.Join(old, ", ") + ": releases before 0.4.0 ignore the locks and limits of WithLock and WithLimit"
+		text += "; stop or upgrade " + strings.Join(old, ", ") + ": releases before " + oldestInFleet + " cannot run beside this one, and may ignore its locks and limits"
 	}
 	if unknown := identities[noHeartbeat]; len(unknown) > 0 {
 		text += "; the server has no heartbeat from " + strings.Join(unknown, ", ") +
@@ -188,10 +191,17 @@ func stateOf(plugins []*workerpb.PluginInfo) pluginState {
 	switch {
 	case i < 0:
 		return noPlugin
-	case plugins[i].GetVersion() == "":
+	case slices.Compare(versionNumbers(plugins[i].GetVersion()), versionNumbers(oldestInFleet)) < 0:
 		return oldPlugin
 	}
 	return currentPlugin
+}
+
+// versionNumbers returns the three numbers of a version. They are 0 for releases before 0.4.0, which report none.
+func versionNumbers(version string) []int {
+	var major, minor, patch int
+	_, _ = fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch)
+	return []int{major, minor, patch}
 }
 
 func listWorkers(ctx context.Context, c client.Client, namespace, queue string) ([]listedWorker, error) {
