@@ -8,7 +8,7 @@ import (
 )
 
 // Version is the version of this module. Workers report it to Temporal with the plugin's Name.
-const Version = "1.0.2"
+const Version = "1.1.0"
 
 // addVersion adds the plugin's version to the heartbeats of workers, for which the SDK has no option.
 func addVersion(request any) {
