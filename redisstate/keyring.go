@@ -60,6 +60,15 @@ func shownID(id string) string {
 // decrypt. Create one with [NewKeyRing]. It is safe for concurrent use, several stores may share it,
 // and Replace changes its keys while they are in use. Printing, logging or marshaling it shows only
 // the ids of its keys.
+//
+// Replace a key before it has encrypted 2³² values (NIST SP 800-38D), which takes 50 days at 1,000 writes a second.
+//
+// Encryption does not stop these attacks:
+//
+//   - Someone with write access to Redis can replace a config with an older encrypted value of the same id. A read by
+//     [Ref] detects that, but a read by id returns the older value.
+//   - If two namespaces share a key, a value that is copied from one to the other is accepted there.
+//   - With [Options.Compression], someone who controls part of a config and sees its stored size can work out the rest.
 type KeyRing envelope.Ring
 
 // NewKeyRing creates a key ring with at least one key, newest first. Errors wrap [ErrInvalidOptions]
@@ -77,10 +86,9 @@ func NewKeyRing(keys ...EncryptionKey) (*KeyRing, error) {
 // ErrInvalidOptions and contain no key material.
 //
 // To rotate keys, first add the new key after the old one in every process. Then put it first
-// everywhere. Remove the old one when no stored value needs it. With FixedTTL that is one TTL after
-// the last write under the old key. Otherwise reads extend the TTLs of values, which keep their key
-// until they are saved again: watch the metric redis_encryption_key_uses_total, which counts what
-// each key decrypts.
+// everywhere. Remove the old one when no stored value needs it. Values keep their key until they are
+// saved again, and both reads and open workflows extend their TTLs. docs/security.md#key-rotation has
+// the checks.
 func (r *KeyRing) Replace(keys ...EncryptionKey) error {
 	if len(keys) == 0 {
 		return invalid("a key ring needs at least one key")

@@ -49,7 +49,8 @@ func (p *Plugin) inspectWorker(ctx context.Context, registry any) error {
 }
 
 // refusePlaintext returns an error if the program encrypts its payloads, and has given the plugin no keys. With keys it
-// calls none of the program's code.
+// calls none of the program's code. Without keys, it passes one sample through the data converter and the gRPC
+// interceptors, and does not send it. That tells encryption from a codec that only compresses.
 func (p *Plugin) refusePlaintext(ctx context.Context, data converter.DataConverter, chain codecprobe.Chain) error {
 	const remedy = "set REDIS_ENCRYPTION_KEYS to a key, or to none if Redis may have plaintext (docs/security.md)"
 	if p.options.Redis.Keys != nil {
