@@ -66,7 +66,7 @@ func moveByFailover(ctx context.Context, t *testing.T, old *redistest.Server) *r
 	m := redisMove{dir: t.TempDir(), old: old}
 	m.next = startAsDeployed(t, m.dir)
 	addresses := strings.NewReplacer("OLD-HOST 6379", fmt.Sprint("127.0.0.1 ", old.Port()), "NEW-IP 6379", fmt.Sprint("127.0.0.1 ", m.next.Port()))
-	for line := range strings.Lines(addresses.Replace(commandsOfMove(t, 1))) {
+	for line := range strings.Lines(addresses.Replace(commandsOfMove(t, "While the workers run"))) {
 		m.run(ctx, t, line)
 	}
 	return m.next
@@ -76,7 +76,7 @@ func moveByBackup(ctx context.Context, t *testing.T, old *redistest.Server) *red
 	t.Helper()
 	m := redisMove{dir: t.TempDir(), old: old}
 	m.run(ctx, t, `redis-cli --user admin -u "$OLD" --rdb backup.rdb`)
-	for line := range strings.Lines(commandsOfMove(t, 2)) {
+	for line := range strings.Lines(commandsOfMove(t, "With a backup")) {
 		if flags, isStart := strings.CutPrefix(line, "redis-server redis.conf"); isStart {
 			m.next = startAsDeployed(t, m.dir, strings.Fields(strings.TrimRight(flags, "&\n"))...)
 		} else {
@@ -86,12 +86,17 @@ func moveByBackup(ctx context.Context, t *testing.T, old *redistest.Server) *red
 	return m.next
 }
 
-// commandsOfMove returns a block of commands, counted from 1, of the manual's page on moving.
-func commandsOfMove(t *testing.T, block int) string {
+// commandsOfMove returns the first block of commands under a heading of the runbook.
+func commandsOfMove(t *testing.T, heading string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/moving.md")
+	page, err := os.ReadFile("../../docs/sentinel-and-cluster.md")
 	must(t, err)
-	commands, _, _ := strings.Cut(strings.Split(string(page), "```sh\n")[block], "```")
+	_, section, _ := strings.Cut(string(page), "## "+heading+"\n")
+	_, block, found := strings.Cut(section, "```sh\n")
+	if !found {
+		t.Fatalf("the runbook has no commands under %q", heading)
+	}
+	commands, _, _ := strings.Cut(block, "```")
 	return commands
 }
 

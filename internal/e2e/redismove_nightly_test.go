@@ -20,7 +20,7 @@ import (
 	"github.com/compozy/temporal-redis/worker"
 )
 
-// These tests run the commands of docs/moving.md, on the files in deploy/redis.
+// These tests run the commands of docs/sentinel-and-cluster.md#move-to-another-redis, on the files in deploy/redis.
 
 // passPayloads holds a lock, and passes a new large payload from each step to the next, until it gets a signal.
 func passPayloads(ctx workflow.Context, name string) error {
