@@ -181,7 +181,7 @@ func (s *Store) Near(key Key) bool {
 // again if another writer saves the id in between. After five such rounds, or if the Redis user may
 // not call EVAL, Set stores the other writer's version one round trip late. Until then, reads of a
 // ref to it return ErrNotFound (or call the Source), never different content. If the connection
-// breaks at that moment, that version is lost.
+// breaks at that moment, that version is lost. Use a new id for each version to avoid that.
 func (s *Store) Set(ctx context.Context, entries ...Entry) ([]Ref, error) {
 	batch, err := s.writer.save(ctx, opSet, entries)
 	if err != nil {

@@ -70,6 +70,7 @@ func TestRecipe_of_the_Source_restores_each_version_of_a_prompt(t *testing.T) {
 		t.Fatal(errOld, errEdited)
 	}
 	env.FlushRedis()
+	env.RegisterDelayedCallback(func() { env.SignalWorkflow("approved", nil) }, time.Hour)
 	env.ExecuteWorkflow(Review, old)
 
 	if err := env.GetWorkflowError(); err != nil {
