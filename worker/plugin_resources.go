@@ -208,6 +208,8 @@ func (p *Plugin) Limits(ctx context.Context) ([]LimitStatus, error) {
 // If change.For is set, the override expires after that time. An earlier override then applies again, unless it has
 // expired too.
 //
+// SetLimit does not end a pause. A debt of the token budget stays, and is repaid at the new rate.
+//
 // Errors wrap ErrInvalidOptions, redisstate.ErrUnavailable or redisstate.ErrDenied.
 func (p *Plugin) SetLimit(ctx context.Context, id LimitID, to Limit, change LimitChange) error {
 	admin, err := p.limitAdmin(ctx)
@@ -233,6 +235,9 @@ func (p *Plugin) PauseLimit(ctx context.Context, id LimitID, change LimitChange)
 //
 // For a ProviderAccount, id.Name is the name that [Plugin.Limits] returns. It may also be only a host or a model, to
 // resume all accounts with that host or model.
+//
+// If Redis takes over 200 ms to respond, a worker can write its outdated copy of an account back, which undoes the
+// call.
 func (p *Plugin) ResumeLimit(ctx context.Context, id LimitID, o ResumeOptions) (bool, error) {
 	client, space, err := p.redisAndKeys(ctx)
 	switch {

@@ -44,7 +44,7 @@ func finish(ctx context.Context, states *pgstate.States, lease *locking.Lease, i
 
 var _ = guardWrite
 
-// guardWrite has the sample of docs/reference/locks.md, which the tests only compile.
+// guardWrite has the sample of docs/locks.md, which the tests only compile.
 func guardWrite(ctx context.Context, tx pgx.Tx) error {
 	lease, ok := locking.FromContext(ctx)
 	if !ok {
