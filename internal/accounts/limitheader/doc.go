@@ -16,7 +16,7 @@
 // A reset can be seconds, a duration, a date or a Unix time.
 //
 // To support another provider, add its headers as a row to the table in services_test.go. If the row fails, extend the
-// word lists in name.go. Then add the provider to docs/reference/transport.md.
+// word lists in name.go. Then add the provider to the comment of temporalredis.Transport.
 //
 // This package does not decide how a limit refills, because that takes several responses. Package accounts does that.
 package limitheader
