@@ -10,7 +10,7 @@ import (
 )
 
 // To add a column to watch, add a line to one of these lists, and write the function that returns its cell. The columns
-// stand between the status and the note, aligned to the right. docs/events.md and docs/getting-started.md show the table.
+// stand between the status and the note, aligned to the right. docs/getting-started.md shows the table.
 
 // taskColumns are the columns of `watch ID`.
 var taskColumns = []column[taskRow]{

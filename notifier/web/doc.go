@@ -28,6 +28,7 @@
 // the web UI and may change with it; the other formats only gain fields.
 //
 // /workflows/{id} and /workflows/{id}/events work too, but proxies that decode paths break them for ids with a slash.
+// If the streams pass through two nginx proxies, set "proxy_buffering off" in the outer one.
 //
 // From the first request for /workflows or /rows until the hub is closed, the handler keeps a
 // [notifier.Overview] of all workflows.
