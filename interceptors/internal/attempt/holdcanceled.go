@@ -123,7 +123,8 @@ func (w *waiter) waitInLastAttempt(ctx context.Context) (isOver bool) {
 	}
 	if !w.awaitClosed(ctx, time.Until(giveUp)) && ctx.Err() == nil {
 		w.worker.options.Logger.WarnContext(ctx, "an activity starts while a canceled activity of its hold is still running, because its last attempt "+
-			"cannot be extended; give it a timeout of three minutes, or let the worker extend attempts (docs/reference/holds.md)",
+			"cannot be extended; give it a timeout of three minutes, "+
+			"or let the worker extend attempts (see interceptors.RunLocked)",
 			"op", "activity", "activity_type", w.info.ActivityType.Name, "workflow_id", w.info.WorkflowExecution.ID)
 	}
 	return ctx.Err() == nil
