@@ -7,10 +7,70 @@ import (
 	"time"
 )
 
-// Pause controls how activities wait while Redis is unavailable. The zero value has all steps on.
+// Pause controls how activities wait while Redis is unavailable. The zero value has all steps on. docs/outages.md has
+// the main rules. In these names, "hold" means to keep an attempt in the worker, and is unrelated to [RunLocked].
+//
+// # What counts as an outage
+//
+// A known transient error is an outage. After an unknown error, the plugin sends a small test write. If Redis rejects
+// that too, as when a quota is used up, the error is an outage. Otherwise the plugin retries the command five times,
+// and then fails only the current attempt.
+//
+// Workers notice within a second that Redis is available again. They need some seconds more if connecting is slow, or
+// if all nodes of a Cluster change their addresses. They need up to 3 s more if a DNS name or a proxy moves away from
+// a master that responds with OOM or NOREPLICAS.
+//
+// # Waits
+//
+//   - An activity that waits before its code starts leaves its slot to other activities; see HoldSlots for the limits.
+//   - A call to the config store, a session or a counter waits, and the activity's timeouts are extended. It returns
+//     redisstate.ErrUnavailable when the worker stops. Scan and Count wait only if Scope.Workflow is set.
+//   - A store that the activity creates on another Redis waits too, even while that Redis rejects its password. Give
+//     its calls a deadline that is earlier than the activity's.
+//   - While one master of a Cluster is unusable, the activities that need a lock or permit from it wait, and their
+//     timeouts are extended. If the master hangs, a worker needs about 10 s to notice, and that time counts against
+//     the schedule-to-close timeout of activities that were already waiting.
+//   - Under a queue limit, workers stop polling, and waiting activities return to the backlog after HoldFor. Their
+//     timeouts keep running there.
+//
+// After a wait, an activity has the same retries and backoffs as without it, except that Temporal does not retry a
+// failure after the original schedule-to-close deadline. Its code does not run more often than its retry policy
+// allows. The package comment has the rare exceptions, under "Side effects of requeues".
+//
+// Besides the cases in the guide, a waiting attempt counts if its requeue fails: Temporal denies the worker's token,
+// does not respond within 30 s, or throttles a stopping worker until its stop timeout. If Temporal is so slow that an
+// attempt times out while it asks for more time, an activity with a schedule-to-start timeout can fail with that
+// timeout.
+//
+// # Retries that wait
+//
+// Some calls fail instead of waiting, such as Acquire and the commit of a cached state. If the activity returns that
+// error, the next attempt waits for Redis before its code starts, on a Cluster normally until all masters accept
+// writes. The next attempt does not wait in these cases:
+//
+//   - [Policy.Pause], Hold, Retry or Attempts is Off.
+//   - The activity function has returned its own ApplicationError, even one that wraps the plugin's error. An
+//     interceptor may replace the error, unless its error is so long that Temporal truncates it.
+//   - The worker cannot read the previous failure, because DescribeWorkflowExecution is denied, or fails for 5 s.
+//   - The worker has not noticed yet that one master of a Cluster is failing. Before an activity's last attempt, it
+//     checks all masters.
+//
+// The retry can still fail if Redis fails again before its call, or if the previous attempt lost its lock and a
+// Cluster comes back in parts. Restarted lock masters grant no locks for worker.Options.LockQuarantine, so give
+// Acquire a longer wait than that.
+//
+// On a Cluster, a retry that an outage has requeued waits for all masters, even after an error of your own. Its
+// workflow keeps its holds meanwhile.
+//
+//promise:recovery-noticed
+//promise:waiters-take-no-slot
+//promise:stores-wait
+//promise:one-master-down
+//promise:same-retries
+//promise:no-extra-runs
 type Pause struct {
-	// Hold lets an attempt wait in the worker until Redis is available. With Off, it is requeued immediately.
-	// Defaults to on.
+	// Hold lets an attempt wait in the worker until Redis is available. With Off, it is requeued immediately, and
+	// its code's calls to the config store, a session or a counter fail instead of waiting. Defaults to on.
 	Hold Mode
 	// HoldFor is how long an attempt waits for Redis or for a slot before its code starts. Then it is requeued,
 	// because another worker may be able to run it. Once an outage has lasted 11 s, the first few waits of an activity end
@@ -26,8 +86,9 @@ type Pause struct {
 	// Retry requeues an attempt whose wait for Redis has timed out, with a retryable, benign ApplicationError. With
 	// Off, the attempt fails with an ordinary error, and counts against MaximumAttempts. Defaults to on.
 	Retry Mode
-	// Attempts lets attempts ask the server for more time, and for another attempt when they are requeued. With Off,
-	// waits count against the activity's timeouts and keep its slot, and all attempts count. Defaults to on.
+	// Attempts lets attempts ask the server for more time, and for another attempt when they are requeued. It applies
+	// to all waits, including those for locks and in the transport. With Off, waits count against the activity's
+	// timeouts and keep its slot, and all attempts count. Defaults to on.
 	Attempts Mode
 }
 

@@ -55,7 +55,7 @@ func byOperator(deny, allow string) outage {
 	return outage{begin: set(deny), end: set(allow), lasts: []time.Duration{10 * time.Second}, isDenial: true}
 }
 
-// Each case switches off one step that docs/reference/waiting.md describes, and the test sees the
+// Each case switches off one step that docs/outages.md describes, and the test sees the
 // difference.
 func TestPauseOptions(t *testing.T) {
 	t.Parallel()

@@ -12,7 +12,7 @@ import (
 )
 
 // The fault nearly-full can cause many outages. When Redis has room for a moment, a retry starts, and the other program can fill
-// Redis again before the retry's call. See "Retries that wait" in docs/reference/outages.md.
+// Redis again before the retry's call. See "Retries that wait" at interceptors.Pause.
 //
 // So a step whose call cannot wait may use an attempt for each outage that its workers have seen. Its retry policy is set before
 // that number is known, and has attempts to spare. checkAttempt bounds how many the step uses, and no failed workflow is excused.
