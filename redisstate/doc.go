@@ -54,8 +54,16 @@
 // idle_timeout (durations like 3s), pool_size, min_idle_conns, max_retries. Options in code
 // override the URL.
 //
-// embedded runs a Redis inside the process, for tests and demos. Connections with the same name
-// share it. Closing the last of them stops it and discards its data.
+// embedded runs a Redis inside the process, for tests and demos. Connections of that process with the same name share
+// it. Closing the last of them stops it and discards its data. It has no memory limit, and each command takes longer
+// with each key.
+//
+// A slow or distant Redis counts as unavailable. A round trip must take less than 1 s, or 250 ms on a Cluster, and a
+// sentinel must accept a connection and respond within 1 s. Opening a connection must take less than dial_timeout and
+// read_timeout. If it takes over a second, activities wait for some seconds after a worker has started or lost its
+// connections.
+//
+// On Windows, the plugin replaces dead connections only as far as it does for [Options.Client].
 //
 // [Conn.Inspect] examines the server when a process starts, and [Conn.Check] tests whether it responds
 // now. [Conn.Health], once started, continuously tracks whether Redis is available.

@@ -38,6 +38,16 @@
 //
 // Not for changing workflows or limits: all requests are read-only. The handler sends no CORS headers: add them if
 // pages of other origins need access.
+//
+// # In Fiber
+//
+// Mount the handler with adaptor.HTTPHandler. A stream then ends whenever it would call [Options.Authorize] again, and
+// the browser reconnects, so a busy service is better off with an http.Server on another port.
+//
+//   - Streams need fasthttp 1.69 or newer. Fiber 2 brings an older version that never flushes.
+//   - Let the middlewares compress and etag skip the route, because they can wait for the end of a response.
+//   - Fiber does not report that a visitor has left, so a closed stream counts toward [Options.MaxStreamsPerClient]
+//     for up to another minute.
 package web
 
 // handler.go has the routes, and visitor.go the stream of one page. permissions.go decides when to call Options.Authorize.
