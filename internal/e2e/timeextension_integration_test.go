@@ -28,7 +28,7 @@ import (
 )
 
 // The tests here need the server to give a running attempt more time, which its documentation does not promise.
-// docs/contributing/tests.md says how to run them on another version.
+// docs/contributing.md says how to run them on another version.
 
 // timeLeft returns how long ctx lasts.
 func timeLeft(ctx context.Context) time.Duration {

@@ -309,7 +309,7 @@ func TestWaitThatIsResetKeepsTheAttemptLimit(t *testing.T) {
 	code.wantRuns(ctx, t, run, 2)
 }
 
-// TestAThousandActivitiesWaitThroughAnOutageAndRunOnce logs what docs/contributing/measurements.md says of the cost of waits. Run it alone for that.
+// TestAThousandActivitiesWaitThroughAnOutageAndRunOnce logs the cost of waits. Run it alone to measure that.
 func TestAThousandActivitiesWaitThroughAnOutageAndRunOnce(t *testing.T) {
 	const n = 1000
 	const measured = 80 * time.Second // with one round of requeues
