@@ -56,8 +56,8 @@ import (
 //     checks all masters.
 //
 // The retry can still fail if Redis fails again before its call, or if the previous attempt lost its lock and a
-// Cluster comes back in parts. Restarted lock masters grant no locks for worker.Options.LockQuarantine, so give
-// Acquire a longer wait than that.
+// Cluster comes back in parts. It also fails if it gives Acquire a wait of its own that ends during the quarantine of
+// a restarted lock master (worker.Options.LockQuarantine).
 //
 // On a Cluster, a retry that an outage has requeued waits for all masters, even after an error of your own. Its
 // workflow keeps its holds meanwhile.
