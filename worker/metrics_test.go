@@ -34,17 +34,54 @@ func TestMetrics_match_the_documentation(t *testing.T) {
 	}
 }
 
+var filesWithQueries = []string{"../deploy/prometheus/rules.yml", "../deploy/grafana/dashboard.json"}
+
 func TestMetrics_of_the_alerts_and_the_dashboard_exist(t *testing.T) {
 	t.Parallel()
 	registered := metricsOfAWorker(t)
 	metricName := regexp.MustCompile(`\bredis_\w+`)
-	for _, file := range []string{"../deploy/prometheus/rules.yml", "../deploy/grafana/dashboard.json"} {
-		for _, name := range metricName.FindAllString(readFile(t, file), -1) {
+	for _, file := range filesWithQueries {
+		queries := readFile(t, file)
+		for _, alternative := range alternativesWithTotal(queries) {
+			queries = strings.ReplaceAll(queries, alternative, "")
+		}
+		for _, name := range metricName.FindAllString(queries, -1) {
 			if registered[strings.TrimSuffix(name, "_bucket")] == nil {
 				t.Errorf("%s uses %s, which does not exist", file, name)
 			}
 		}
 	}
+}
+
+// OpenTelemetry appends _total to the name of each counter that lacks it.
+func TestMetrics_of_the_alerts_and_the_dashboard_may_pass_through_OpenTelemetry(t *testing.T) {
+	t.Parallel()
+	for _, file := range filesWithQueries {
+		queries := readFile(t, file)
+		alternatives := alternativesWithTotal(queries)
+		if len(alternatives) == 0 {
+			t.Errorf("%s has no rate of a counter without _total; want those of the cache", file)
+		}
+		for rate, alternative := range alternatives {
+			if strings.Count(queries, rate) != strings.Count(queries, rate+alternative) {
+				t.Errorf("%s has %s; want it followed by%s", file, rate, alternative)
+			}
+		}
+	}
+}
+
+// alternativesWithTotal finds each rate or increase of a counter whose name lacks _total. It maps that call to an "or"
+// with the same call for the name with _total.
+func alternativesWithTotal(queries string) map[string]string {
+	alternatives := make(map[string]string)
+	rate := regexp.MustCompile(`\b(?:i?rate|increase)\((redis_\w+)[^\]]*\]\)`)
+	hasSuffix := regexp.MustCompile(`_(total|bucket|sum|count)$`)
+	for _, match := range rate.FindAllStringSubmatch(queries, -1) {
+		if call, name := match[0], match[1]; !hasSuffix.MatchString(name) {
+			alternatives[call] = " or " + strings.Replace(call, name, name+"_total", 1)
+		}
+	}
+	return alternatives
 }
 
 func wantLabels(t *testing.T, metric string, registered, documented labels) {

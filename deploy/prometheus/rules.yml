@@ -49,12 +49,20 @@ groups:
 
       # Misses of the near cache do not count: such a read goes to Redis, and counts there.
       # Fewer than 100 misses raise no alert, whatever their share.
+      #
+      # OpenTelemetry appends _total to the names of these two counters. One selector for both names would fail if a process
+      # has both in the window, because rate() drops the name. With "or", such a process counts once.
       - alert: TemporalRedisCacheMisses
         expr: |
-          sum by (job) (rate(redis_cache_hits[10m]))
-            / (sum by (job) (rate(redis_cache_hits[10m])) + sum by (job) (rate(redis_cache_misses{cache!="near"}[10m])))
+          sum by (job) (rate(redis_cache_hits[10m]) or rate(redis_cache_hits_total[10m]))
+            / (
+              sum by (job) (rate(redis_cache_hits[10m]) or rate(redis_cache_hits_total[10m]))
+              + sum by (job) (rate(redis_cache_misses{cache!="near"}[10m]) or rate(redis_cache_misses_total{cache!="near"}[10m]))
+            )
             < 0.7
-          and sum by (job) (increase(redis_cache_misses{cache!="near"}[10m])) > 100
+          and
+          sum by (job) (increase(redis_cache_misses{cache!="near"}[10m]) or increase(redis_cache_misses_total{cache!="near"}[10m]))
+            > 100
         for: 10m
         labels: { severity: warning }
         annotations:

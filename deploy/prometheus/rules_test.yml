@@ -302,3 +302,35 @@ tests:
           - { labels: '{alertname="TemporalRedisSweepOverdue", job="ill"}', value: 1 }
           - { labels: '{alertname="TemporalRedisConfigsMissing", job="ill"}', value: 1 }
           - { labels: '{alertname="TemporalRedisConfigsMissing", job="ill-new"}', value: 1 }
+
+  # The cache's counters, whose names get the suffix _total on their way through OpenTelemetry.
+  - interval: 1m
+    input_series:
+      # 69 and 71 of 100 reads; near misses are no misses.
+      - { series: 'redis_cache_hits_total{job="ill",cache="redis"}', values: "0+69x30" }
+      - { series: 'redis_cache_misses_total{job="ill",cache="redis"}', values: "0+31x30" }
+      - { series: 'redis_cache_hits_total{job="well",cache="redis"}', values: "0+71x30" }
+      - { series: 'redis_cache_misses_total{job="well",cache="redis"}', values: "0+29x30" }
+      - { series: 'redis_cache_misses_total{job="well",cache="near"}', values: "0+100x30" }
+      # Two processes with different names. Each alone has too few misses.
+      - { series: 'redis_cache_hits{job="ill-mixed",instance="a",cache="redis"}', values: "0+1x30" }
+      - { series: 'redis_cache_misses{job="ill-mixed",instance="a",cache="redis"}', values: "0+6x30" }
+      - { series: 'redis_cache_hits_total{job="ill-mixed",instance="b",cache="redis"}', values: "0+1x30" }
+      - { series: 'redis_cache_misses_total{job="ill-mixed",instance="b",cache="redis"}', values: "0+6x30" }
+      # A process that has moved to OpenTelemetry within the window, and kept its labels.
+      - { series: 'redis_cache_hits{job="ill-moved",cache="redis"}', values: "0+69x25" }
+      - { series: 'redis_cache_misses{job="ill-moved",cache="redis"}', values: "0+31x25" }
+      - { series: 'redis_cache_hits_total{job="ill-moved",cache="redis"}', values: "_x26 0+69x4" }
+      - { series: 'redis_cache_misses_total{job="ill-moved",cache="redis"}', values: "_x26 0+31x4" }
+      # A process that is scraped both ways. It would have over 100 misses if it counted twice.
+      - { series: 'redis_cache_hits{job="well-twice",cache="redis"}', values: "0+1x30" }
+      - { series: 'redis_cache_misses{job="well-twice",cache="redis"}', values: "0+6x30" }
+      - { series: 'redis_cache_hits_total{job="well-twice",cache="redis"}', values: "0+1x30" }
+      - { series: 'redis_cache_misses_total{job="well-twice",cache="redis"}', values: "0+6x30" }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="TemporalRedisCacheMisses", job="ill"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisCacheMisses", job="ill-mixed"}', value: 1 }
+          - { labels: '{alertname="TemporalRedisCacheMisses", job="ill-moved"}', value: 1 }
