@@ -4,6 +4,8 @@ groups:
     rules:
       # A Cluster with an unusable master is "degraded", and perhaps "down" now and then. But any connection is "degraded" for
       # a moment after a failed command, so that state counts only if the process was hardly ever "up" in three minutes.
+      # A process that has been "degraded" since its start meets that condition immediately. The state also lasts if health
+      # checks cannot connect, although the open connections still work.
       # The dashboard's panel "Redis" has the same condition.
       - alert: TemporalRedisAway
         expr: |
@@ -25,6 +27,8 @@ groups:
 
       # The connection stays "up" if Redis denies only some commands or keys. Activities are then requeued about once a minute.
       # A queue limit stops its polls, so nothing is requeued, but its requests for a permit fail several times a second.
+      # So the rule misses denials that are over three minutes apart, denied keys of large payloads, and activities with Pause
+      # or Pause.Retry off. If Pause.HoldFor exceeds two minutes, add the excess to each time: for 5 minutes, [6m] and "for: 7m".
       - alert: TemporalRedisDenies
         expr: |
           sum by (job) (
@@ -72,6 +76,7 @@ groups:
 
       # Only the first of a line asks Redis, so a long line shows in the waits of the activities. Attempts that time
       # out show a lock that nobody gets. Prometheus 3 stores the bucket "30" as "30.0".
+      # If you expect long waits, replace 30 with another bucket: 60, 120, 300, 600, 1800 or 3600 seconds.
       - alert: TemporalRedisLockContention
         expr: |
           1 - sum by (job) (rate(redis_activity_lock_wait_seconds_bucket{le=~"30|30[.]0"}[10m]))
@@ -102,6 +107,10 @@ groups:
 
       # A process has a series for each location that its plugins use. So the workers disagree if the job has more
       # locations than any one of its processes.
+      #
+      # The rule compares addresses as they are configured. It also fires if workers list different hosts of one Cluster or
+      # Sentinel deployment. If one job scrapes unrelated services, add the label that distinguishes them to each "by".
+      # It misses different servers with one address, such as localhost, and the sentinels of your own go-redis client.
       - alert: TemporalRedisLocksNotShared
         expr: |
           count by (job) (count by (job, lock_addresses, lock_database, key_prefix) (redis_locks_info))
@@ -180,6 +189,7 @@ groups:
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalredisbacklogwithoutworkers
 
       # Subscribers measure the whole way of an event, and workers its way to Redis.
+      # With ShardedEvents, temporal-redis serve measures only while a visitor has a workflow open.
       - alert: TemporalRedisStatusLatency
         expr: |
           histogram_quantile(0.99, sum by (job, le) (rate(redis_pubsub_latency_seconds_bucket[5m]))) > 0.2
@@ -247,6 +257,7 @@ groups:
           runbook_url: https://github.com/compozy/temporal-redis/blob/main/docs/monitoring.md#temporalrediseventlogslost
 
       # Data expires three intervals after the last sweep at the earliest. So with the defaults, this fires 9 hours before that.
+      # Until the first sweep on an empty Redis, the age counts from about one interval.
       - alert: TemporalRedisSweepOverdue
         expr: max by (job) (redis_sweep_age_seconds / (redis_sweep_interval_seconds > 0)) > 1.5
         for: 5m
