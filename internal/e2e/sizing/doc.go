@@ -1,12 +1,11 @@
 // Package sizing has no code. Its nightly test measures how many bytes of Redis a config, a workflow's events,
-// a lock and a payload take, and compares them with the table in docs/memory.md. The tests TestScaling_* measure the
-// commands and the processor time in docs/scaling.md.
+// a lock and a payload take, and compares them with the table of memory in docs/scaling.md. The tests TestScaling_*
+// measure the commands and the processor time in that page's tables of features.
 //
-// In that table, the rows for activities use one worker and workflows of ten activities. The rows for idle workers use
+// In those tables, the rows for activities use one worker and workflows of ten activities. The rows for idle workers use
 // ten workers, and the other rows simulate 10 to 300 workers in one process. While those workers wait for a limit, no
 // permit is released. On the Cluster, each event has its own round trip, and there are no subscribers.
 //
-// The manual's figures for a million workflows a day are extrapolated from the table in docs/memory.md. On 2 cores,
-// for a workflow with 10 activities, Redis spends about 4.4 ms on storing the events one by one, and 3.6 ms on
-// packing and deleting them.
+// On 2 cores, for a workflow with 10 activities, Redis spends about 4.4 ms on storing the events one by one, and
+// 3.6 ms on packing and deleting them.
 package sizing

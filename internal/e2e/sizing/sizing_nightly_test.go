@@ -80,14 +80,14 @@ func TestManual_tells_how_much_memory_each_thing_takes(t *testing.T) {
 		got, want := m.kilobytes(row.families), documented(t, row.name)
 		t.Logf("%s: %.2f KB", row.name, got)
 		if math.Abs(got-want) > want/4 {
-			t.Errorf("%s: got %.2f KB; docs/memory.md says %v", row.name, got, want)
+			t.Errorf("%s: got %.2f KB; docs/scaling.md says %v", row.name, got, want)
 		}
 	}
 }
 
 // documented returns the kilobytes in a row of the table, or 0.
 func documented(t *testing.T, row string) float64 {
-	page, err := os.ReadFile("../../../docs/memory.md")
+	page, err := os.ReadFile("../../../docs/scaling.md")
 	must(t, err)
 	_, cell, _ := strings.Cut(string(page), "| "+row+" | ")
 	number, _, _ := strings.Cut(cell, " KB")
