@@ -121,6 +121,8 @@ func Woken(ctx context.Context) <-chan struct{} {
 func Example() {
 	ctx := context.Background()
 	registry := prometheus.NewRegistry() // the one that the engine serves
+
+	// embedded:// loses its data at exit, so a real engine needs a Redis server.
 	plugin, err := temporalredis.NewPlugin(engineOptions("embedded://engine", registry))
 	check(err)
 

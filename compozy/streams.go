@@ -62,9 +62,10 @@ type liveEnvelope struct {
 // Publish appends an event to the execution's log, and publishes it on Channel and on workflow:<id>. It returns
 // Compozy's errors for a missing id or type, and the errors of [notifier.BackgroundPublisher.Append].
 //
-// At the start of an outage, a call or two may wait for Redis. Further calls for the same master fail immediately with
-// [notifier.ErrUnavailable], and work again within a second after the master has recovered. Their events are not sent
-// later.
+// Publish blocks until Redis has stored the event. It waits up to [notifier.PublisherOptions.Timeout] for the reply,
+// and about as long for room if Redis is nearly full. So at the start of an outage, a call or two may wait that long.
+// Further calls for the same master fail immediately with [notifier.ErrUnavailable], and work again within a second
+// after the master has recovered. Their events are not sent later.
 func (p *StreamPublisher[ID, E, V]) Publish(ctx context.Context, execID ID, event E) (V, error) {
 	var none V
 	kind, data := p.options.Event(event)
