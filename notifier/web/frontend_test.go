@@ -58,7 +58,7 @@ func TestStream_that_resumes_ends_if_it_cannot_read_what_the_client_has_got(t *t
 	f := start(t, Options{})
 	var failsQueries atomic.Bool
 	f.ofHub.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		if isOfRequest := ctx.Value(http.ServerContextKey) != nil; isOfRequest && failsQueries.CompareAndSwap(true, false) {
+		if isOfRequest := ctx.Value(http.ServerContextKey) != nil; isOfRequest && failsQueries.Load() {
 			return io.EOF
 		}
 		return send(ctx, cmds)
