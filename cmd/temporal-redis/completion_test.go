@@ -18,7 +18,7 @@ func TestCompletion_knows_commands_flags_and_running_workflows(t *testing.T) {
 		"watch --t":                 "--temporal --temporal-namespace --temporal-profile --timeout",
 		"watch order-17 --j":        "--json",
 		"config --w":                "--workflow",
-		"watch --json ":             "invoice order-17 order-18", // the shell drops those that do not fit
+		"watch --timeout 1m ":       "invoice order-17 order-18", // the shell drops those that do not fit
 		"watch --namespace other i": "",
 		"locks order-":              "",
 	} {
@@ -28,7 +28,7 @@ func TestCompletion_knows_commands_flags_and_running_workflows(t *testing.T) {
 			word, _, _ = strings.Cut(strings.TrimSpace(word), "\t") // a description follows
 			got = append(got, word)
 		}
-		slices.Sort(got[:len(got)-1]) // workflows that start in the same millisecond have no order
+		slices.Sort(got[:len(got)-1])                                            // workflows that start in the same millisecond have no order
 		if got := strings.Join(got, " "); got != strings.TrimSpace(want+" :4") { // 4: no names of files
 			t.Errorf("%q: got %q; want %q", line, got, want)
 		}

@@ -53,6 +53,9 @@ func watch(s cli.Streams, env cli.Lookup) *cobra.Command {
 			return w.run(cmd.Context(), s, env)
 		},
 		ValidArgsFunction: func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			if !cmd.Flags().Changed("timeout") {
+				w.Timeout = time.Second // the user is waiting at a prompt
+			}
 			return w.completions(cmd.Context(), env), cobra.ShellCompDirectiveNoFileComp
 		},
 	}
@@ -168,10 +171,9 @@ func (w *watchCommand) explainOutage(ctx context.Context, plugin *worker.Plugin,
 var plainID = regexp.MustCompile(`^[\w.,:/@%+=-]+$`)
 
 // completions returns ids of running workflows, to complete the command line, or none if Redis does not respond
-// within a second.
+// in time.
 func (w *watchCommand) completions(ctx context.Context, env cli.Lookup) (ids []string) {
 	const firstPage, pageSize = 0, 100
-	w.Timeout = time.Second
 	_ = w.WithPlugin(ctx, cli.Streams{Out: io.Discard, Err: io.Discard}, env, func(ctx context.Context, plugin *worker.Plugin) error {
 		hub, err := plugin.Subscriber(ctx)
 		if err != nil {
