@@ -16,6 +16,7 @@ import (
 	"github.com/compozy/temporal-redis/bench/internal/harness"
 	"github.com/compozy/temporal-redis/bench/internal/taskconfig"
 	"github.com/compozy/temporal-redis/interceptors"
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
 )
@@ -37,6 +38,11 @@ func activityRows() []harness.Row {
 			Key: "plugin_overhead", Target: harness.AtMost(1.1),
 			How: "workflow of 10 empty activities with config, lock and events; without the plugin",
 			Run: stepping{ours: locked, theirs: bare}.latency,
+		},
+		{
+			Key: "plugin_overhead_fsync", Target: harness.AtMost(1.1),
+			How: "the same with `appendfsync always`",
+			Run: stepping{ours: locked, theirs: bare, server: []redistest.Option{redistest.WithPersistence()}}.latency,
 		},
 	}
 }
@@ -76,6 +82,7 @@ func (s *stage) pluginFor(input steps) *worker.Plugin {
 // stepping compares two ways to run stepsWorkflow.
 type stepping struct {
 	ours, theirs func(*stage) steps
+	server       []redistest.Option
 }
 
 // latency compares the time of one workflow, while no other runs.
@@ -115,7 +122,7 @@ func (c stepping) throughput(ctx context.Context, env *harness.Env) (harness.Out
 
 // compare starts one worker for our side and one for the baseline, and times the operation on the two alternately.
 func (c stepping) compare(ctx context.Context, env *harness.Env, plan harness.Plan, operation func(side, steps) harness.Op) ([]harness.Round, error) {
-	stage, err := newStage(ctx, env)
+	stage, err := newStage(ctx, env, c.server...)
 	if err != nil {
 		return nil, err
 	}
