@@ -16,7 +16,7 @@ import (
 const migrator = "badger2redis"
 
 var errNoMigrator = errors.New(migrator + " is not in your PATH; in a clone of https://github.com/compozy/temporal-redis, " +
-	"make migrate SRC=DIRECTORY ARGS=--dry-run builds it and leaves it in .build (docs/migration.md)")
+	"make migrate SRC=DIRECTORY ARGS=--dry-run builds it and leaves it in .build (docs/compozy.md#migration-from-badger)")
 
 // migrate calls the migrator with the same arguments.
 func migrate(s cli.Streams) *cobra.Command {

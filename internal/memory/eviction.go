@@ -66,7 +66,7 @@ type fullError struct {
 }
 
 func (*fullError) Error() string {
-	return "its memory is full, and it would evict locks and configs to store this; raise maxmemory (docs/memory.md)"
+	return "its memory is full, and it would evict locks and configs to store this; raise maxmemory (docs/scaling.md#memory)"
 }
 
 // IsStillFull reports whether err is from Admit, and Admit would reject the same writes again. The health monitor cannot

@@ -23,7 +23,6 @@ func newTelemetry(t *testing.T, registry prometheus.Registerer) *telemetry.Telem
 	return tel
 }
 
-// docs/requirements.md runs this test to print the names of the metrics.
 func TestMetrics_required_by_the_product_exist_from_the_start(t *testing.T) {
 	t.Parallel()
 	registry := prometheus.NewRegistry()

@@ -41,7 +41,7 @@ func (d *Driver) staysInRequest(call converter.StorageDriverSelectContext, paylo
 	if savesMemory && d.takeForMemory(call.Context, routeOf(call.Context, call.Target), size) {
 		d.warning.Do(func() {
 			d.options.Logger.Warn("Redis uses 80 % of its memory or more, so new large payloads go into history as far as they fit; "+
-				"status events count toward that, so shorten Events.Retention or raise maxmemory (docs/memory.md)", "op", "payload")
+				"status events count toward that, so shorten Events.Retention or raise maxmemory (docs/scaling.md#memory)", "op", "payload")
 		})
 		return true
 	}

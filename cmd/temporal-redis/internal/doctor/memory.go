@@ -134,7 +134,7 @@ func describeMemory(bytes map[keys.Kind]float64) string {
 	}
 	text := "from a sample: " + strings.Join(parts, ", ")
 	if largest := kinds[0]; bytes[largest] >= mb {
-		text += "; to need less, " + memoryRemedies[largest] + " (docs/memory.md)"
+		text += "; to need less, " + memoryRemedies[largest] + " (docs/scaling.md#memory)"
 	}
 	return text
 }
