@@ -16,8 +16,8 @@ import (
 	"strings"
 )
 
-// The thresholds at which the plugin starts to save memory, as fractions of a master's memory limit. docs/scaling.md#memory
-// describes them to users.
+// The thresholds at which the plugin starts to save memory, as fractions of a master's memory limit.
+// docs/scaling.md#memory describes them to users.
 const (
 	PackFrom    = 0.70 // the events of ended workflows are compressed, and the statuses of earlier runs are dropped
 	HistoryFrom = 0.80 // new payloads go into history
