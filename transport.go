@@ -42,9 +42,9 @@ import (
 //
 // The credential is in the query parameter key, or in the headers Authorization, X-Api-Key, Api-Key, X-Goog-Api-Key,
 // OpenAI-Organization, OpenAI-Project, Private-Token, X-Auth-Token, X-Auth-Key, Ocp-Apim-Subscription-Key,
-// Stripe-Account or X-Shopify-Access-Token. In an AWS or OAuth 1 signature, only the key's id counts. If a request
-// has none of these, the Transport uses the headers and parameters whose names look like credentials, such as token
-// or appid. So for signed URLs, let Account return a constant.
+// Stripe-Account or X-Shopify-Access-Token. In an AWS or OAuth 1 signature, only the key's id counts. If a request has
+// none of these, the Transport uses the headers and parameters whose names look like credentials, such as token or
+// appid. The signature of a signed URL can look like one too, so let Account return a constant for such URLs.
 //
 // The model is read from the path for Azure OpenAI, Gemini and Bedrock, and otherwise from the field model of the
 // JSON body. Calls that only count tokens have a separate account.
@@ -55,10 +55,10 @@ import (
 //
 // # When a request is sent
 //
-// A request is sent when each limit that the provider reports has room for its estimated cost. The estimate is based
-// on the size of the body, and on max_tokens if the provider counts that. Calls that stream long replies can
-// therefore still get a 429. A cached prompt is estimated in full, so calls may run one at a time if a prompt exceeds
-// half of a minute's input limit.
+// A request is sent when each limit that the provider reports has room for its estimated cost. The estimate is based on
+// the size of the body, and on max_tokens if the provider counts that. The actual length of a reply is not predicted,
+// so calls that stream long replies can still get a 429. A cached prompt is estimated in full, so calls may run one at
+// a time if a prompt exceeds half of a minute's input limit.
 //
 // If a limit refills continuously, a tenth of it stays in reserve for wrong estimates and other programs, but at most
 // the amount that refills in 6 s. Activities with priority 1 or 2 may use half of that reserve.
@@ -66,17 +66,19 @@ import (
 // A request that is close to its deadline moves behind the others of its priority, at the latest after half of its
 // timeout. Otherwise a backlog would send each request just before it times out.
 //
-// After a second of waiting, the task's status is WAITING. Lowering or pausing a limit does not stop a waiting
-// request. A cancellation does, but the worker learns of it only from a heartbeat, so set a HeartbeatTimeout. The
-// activity is then reported as canceled, whatever error it returns.
+// After a second of waiting, the task's status is WAITING. Lowering or pausing a queue limit or WithLimit does not stop
+// a waiting request, because its activity has already started. A cancellation does, but the worker learns of it only
+// from a heartbeat, so set a HeartbeatTimeout. The activity is then reported as canceled, whatever error it returns.
 //
 // An access token or a signature can expire during a wait. So after a wait of over 2 s, your code normally gets a
-// retryable error or the earlier rejection in place of a 401, or of a 403 for a signed AWS request.
+// retryable error or the earlier rejection in place of a 401, or of a 403 for a signed AWS request. The retry can then
+// use a new token.
 //
 // # Rejections
 //
-// A rejected request waits for its Retry-After, or for up to 8 s if there is none. Retry-After overrules a later
-// reset in the same response, but only once. Your code gets the rejection immediately in these cases:
+// A rejected request waits for its Retry-After, or for up to 8 s if there is none. If the response also names a later
+// reset, Retry-After wins; but if the retry is rejected too, the account waits for the reset. Your code gets the
+// rejection immediately in these cases:
 //
 //   - The status is 503, and the request is not safe to repeat, since a gateway may send a 503 after the work is
 //     done. Idempotent methods, requests with an Idempotency-Key, and model calls are safe. A model call has a model
@@ -87,14 +89,14 @@ import (
 //   - The request has no GetBody, and the length of its body is unknown or over 1 MiB. The Transport cannot send such
 //     a body again, and does not read the model from it.
 //
-// The whole account backs off if a rejection shows that a limit or its credit is used up, or if many requests in a
-// row are rejected. It slows down to about the accepted rate if over half of the recent requests were rejected. So a
-// broken endpoint can delay other requests for minutes, if it gets most of them, or ten in a row. Give such an
-// endpoint its own Account.
+// The whole account backs off, so that all its requests wait, if a rejection shows that a limit or the account's credit
+// is used up, or if many requests in a row are rejected. It slows down to about the accepted rate if over half of the
+// recent requests were rejected. So a broken endpoint can delay other requests for minutes, if it gets most of them, or
+// ten in a row. Give such an endpoint its own Account.
 //
-// Without credit, requests wait for a top-up until MaxWait. The provider's error code, such as insufficient_quota,
-// appears in one warning, in the task's status, in the list of limits and in errors. Nothing else of a response's
-// body is reported.
+// If the account runs out of credit, requests wait for a top-up until MaxWait. The provider's error code, such as
+// insufficient_quota, or PerDay for Gemini's daily quotas, appears in one warning, in the task's status, in the list of
+// limits and in errors. Nothing else of a response's body is reported.
 //
 // If a rejection confirms that a quota will not reset within MaxWait, requests fail immediately. If the activity then
 // returns a retryable error, the plugin delays its retry until the reset, by an hour at most, and not beyond
@@ -144,8 +146,9 @@ import (
 //     request that is close to its deadline, and a rejected request during its backoff.
 //   - If an account reports its limits, a large request is not starved by small requests of the same priority on any
 //     worker, until it is close to its deadline.
-//   - Whatever the headers say, one response makes an account's requests wait or fail for MaxWait at most. Then
-//     another request checks whether the limit still applies.
+//   - Whatever the headers say, one response makes an account's requests wait or fail for MaxWait at most. Then another
+//     request checks whether the limit still applies. An activity that has failed meanwhile may still be retried only
+//     at the reset.
 //   - The Transport puts no credential, prompt or query string into Redis, logs, errors, events, spans or metrics,
 //     and of the path only the name of a model. But net/http adds the URL to each error, and the status event of a
 //     failed activity has the beginning of its error, which may include what the provider quotes from the request.

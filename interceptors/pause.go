@@ -8,13 +8,14 @@ import (
 )
 
 // Pause controls how activities wait while Redis is unavailable. The zero value has all steps on. docs/outages.md has
-// the main rules. In these names, "hold" means to keep an attempt in the worker, and is unrelated to [RunLocked].
+// the main rules. In the names of the fields, "hold" means to keep an attempt in the worker, and is unrelated to
+// [RunLocked].
 //
 // # What counts as an outage
 //
-// A known transient error is an outage. After an unknown error, the plugin sends a small test write. If Redis rejects
-// that too, as when a quota is used up, the error is an outage. Otherwise the plugin retries the command five times,
-// and then fails only the current attempt.
+// A known transient error is an outage; docs/monitoring.md#reasons lists them. After an unknown error, the plugin sends
+// a small test write. If Redis rejects that too, as when a quota is used up, the error is an outage. Otherwise the
+// plugin retries the command five times, and then fails only the current attempt.
 //
 // Workers notice within a second that Redis is available again. They need some seconds more if connecting is slow, or
 // if all nodes of a Cluster change their addresses. They need up to 3 s more if a DNS name or a proxy moves away from

@@ -26,8 +26,8 @@ import (
 //
 // # Errors
 //
-// RunLocked returns the error of fn, or a CanceledError if ctx is canceled during the wait. Even then, it returns only
-// after the release, which needs Redis and a worker.
+// RunLocked returns the error of fn, or a CanceledError if ctx is canceled during the wait. Even after such a
+// cancellation, it returns only after the activity that releases the lock, which needs Redis and a worker.
 //
 // If the lock was lost, the next activity inside fails with the error type [LeaseLost] and is not retried, and
 // RunLocked returns that type, whatever fn has returned. A running activity's context is canceled with the cause
@@ -40,8 +40,8 @@ import (
 //
 // # The release
 //
-// After nil, the lock is released once the activities that fn started have finished, including those of nested calls
-// in other coroutines. The release does not wait for child workflows.
+// After nil, the lock is released once the activities that fn started have finished, including those of nested calls in
+// other coroutines. The release waits neither for child workflows nor for those nested calls themselves.
 //
 // After an error, fn's context is canceled, and the lock is released once fn's activities and child workflows have
 // finished:
@@ -50,8 +50,9 @@ import (
 //     even if it sends no heartbeats. The minute starts when fn returns. For a Nexus operation, or an activity that is
 //     canceled later, it may start only when the other work has closed.
 //   - The release waits without that limit for work that has WaitForCancellation, or runs on a disconnected context.
-//   - It does not wait for a canceled local activity, or for a child with the close policy abandon. Such a child also
-//     does not get the cause of its cancellation from workflow.Cause.
+//   - It does not wait for a canceled local activity, or for a child with the close policy abandon. In such a child,
+//     workflow.Cause lacks the cause of the cancellation. To make the release wait for a local activity, run it on a
+//     disconnected context.
 //   - A canceled child closes without waiting for its own activities, unless it sets WaitForCancellation on them.
 //   - If another coroutine is inside a nested RunLocked or RunLimited, the release waits for that call's activities,
 //     and then up to a minute for the call to return. Each coroutine that fn has started must end when its context is
@@ -60,8 +61,8 @@ import (
 // A Nexus operation counts as a child workflow. Its cancellation types Abandon and WaitCompleted correspond to the
 // close policy abandon and to WaitForCancellation.
 //
-// Because a failover of Redis can lose the release, the worker sends it a second time. That repair fails if the worker
-// stops first, or releases over about 500 holds a second.
+// Because a failover of Redis can lose the release, the worker sends it a second time. That repair fails if Redis loses
+// both, if the worker stops first, or if it releases over about 500 holds a second.
 //
 // # Compensations
 //

@@ -31,9 +31,9 @@ import (
 // # Partitions
 //
 // Temporal splits a task queue into 4 partitions by default, so the order of the backlog is only approximate. If the
-// queue has had no poll for over five minutes, as in a long pause or outage, some of its tasks can start minutes
-// late. Temporal also splits TaskQueueActivitiesPerSecond over the partitions, so a queue cannot reach that rate if
-// its Concurrency is lower than their number.
+// queue has had no poll for over five minutes, as in a long pause or outage, some of its tasks can start minutes late.
+// Temporal also splits TaskQueueActivitiesPerSecond over the partitions, so a queue cannot reach that rate if its
+// Concurrency is lower than the number of partitions.
 //
 // # Token budgets
 //
