@@ -29,8 +29,9 @@ func (r record) check(out io.Writer) error {
 	list.Check(accepted == batchSize+1, "the provider served %d calls for %d documents and one chat", accepted, batchSize)
 	most := mostInFlight(r.calls)
 	list.Check(most <= limit.Concurrency, "at most %d calls were in flight, of %d workers together", most, workers)
-	list.Check(r.calls.Rejected() <= 1, "the calls had %d input tokens, and the provider's bucket holds %d; it rejected %d besides the story's 429",
-		r.tokens(), account.Tokens, r.calls.Rejected()-1)
+	further := r.furtherRejections()
+	list.Check(further == 0, "the calls had %d input tokens, and the provider's bucket holds %d; it rejected %d after the story's 429",
+		r.tokens(), account.Tokens, further)
 
 	chat := slices.IndexFunc(r.calls, isChat)
 	overtaken := len(r.calls) - chat - 1 - r.calls[chat:].Rejected()
@@ -43,6 +44,17 @@ func (r record) check(out io.Writer) error {
 	most = mostInFlight(r.underLowerLimit())
 	list.Check(most > 0 && most <= lowerLimit, "after `limits set`, at most %d calls were in flight", most)
 	return list.Err
+}
+
+// furtherRejections counts the 429s of calls that were sent after the first 429 had reached all workers. The story's 429
+// empties the provider's bucket, so the calls that are already on their way may be rejected too.
+func (r record) furtherRejections() int {
+	first := slices.IndexFunc(r.calls, func(call mockprovider.Call) bool { return call.RetryAfter > 0 })
+	if first < 0 {
+		return 0
+	}
+	known := r.calls[first].At.Add(reachesAllWorkers)
+	return slices.DeleteFunc(slices.Clone(r.calls), func(call mockprovider.Call) bool { return !call.At.After(known) }).Rejected()
 }
 
 // underLowerLimit returns the calls that were made under the lowered limit. It skips the first calls after the

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,17 @@ func goodRecord() (r record) {
 	r.calls[20].RetryAfter = time.Second
 	r.chatSent, r.lowered = r.calls[14].At, r.calls[30].At
 	return r
+}
+
+func TestCheck_accepts_a_429_for_a_call_that_was_on_its_way(t *testing.T) {
+	t.Parallel()
+	r := goodRecord()
+	onItsWay := mockprovider.Call{At: r.calls[20].At.Add(50 * time.Millisecond), RetryAfter: 500 * time.Millisecond}
+	r.calls = slices.Insert(r.calls, 21, onItsWay)
+	var out strings.Builder
+	if err := r.check(&out); err != nil {
+		t.Errorf("%v\n%s", err, &out)
+	}
 }
 
 func TestCheck_fails_each_claim_that_the_record_contradicts(t *testing.T) {
