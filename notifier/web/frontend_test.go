@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -53,33 +54,62 @@ func TestStream_that_resumes_by_its_URL_ends_the_tasks_of_the_earlier_stream(t *
 	expect(t, events, "charge CANCELED", " SUCCESS")
 }
 
-func TestStream_that_resumes_ends_if_it_cannot_read_what_the_client_has_got(t *testing.T) {
+func TestStream_that_resumes_repeats_a_failed_read_of_its_past(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		fails func(read int64) bool
+		want  []string
+	}{
+		"the states fail once": {func(read int64) bool { return read == 1 }, []string{"charge CANCELED", " SUCCESS"}},
+		"the log fails once":   {func(read int64) bool { return read == 2 }, []string{"charge CANCELED", " SUCCESS"}},
+		"all reads fail":       {func(int64) bool { return true }, []string{" SUCCESS"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := start(t, Options{})
+			var reads atomic.Int64
+			f.ofHub.AddHook(redistest.OnPipeline(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
+				if isOfRequest := ctx.Value(http.ServerContextKey) != nil; isOfRequest && test.fails(reads.Add(1)) {
+					return io.EOF
+				}
+				return send(ctx, cmds)
+			}))
+			f.publish("w", task("charge", notifier.StatusRunning), running)
+			events, _ := f.follow(streamRequest{workflow: "w"})
+			last := expect(t, events, "charge RUNNING", " RUNNING")
+			f.publish("w", success)
+			expect(t, events, "charge CANCELED", " SUCCESS")
+
+			reads.Store(0)
+			events, _ = f.follow(streamRequest{workflow: "w", lastEventID: last})
+			expect(t, events, test.want...)
+		})
+	}
+}
+
+func TestStream_that_resumes_reads_its_past_while_another_log_is_unreadable(t *testing.T) {
 	t.Parallel()
 	f := start(t, Options{})
-	var failsQueries atomic.Bool
+	var failsOther atomic.Bool
 	f.ofHub.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		if isOfRequest := ctx.Value(http.ServerContextKey) != nil; isOfRequest && failsQueries.Load() {
+		if failsOther.Load() && strings.Contains(fmt.Sprint(cmds), "other") {
 			return io.EOF
 		}
 		return send(ctx, cmds)
 	}))
 	f.publish("w", task("charge", notifier.StatusRunning), running)
-	events, _ := f.follow(streamRequest{workflow: "w"})
+	f.publish("other", running)
+	other, _ := f.follow(streamRequest{workflow: "other"})
+	expect(t, other, " RUNNING")
+	events, disconnect := f.follow(streamRequest{workflow: "w"})
 	last := expect(t, events, "charge RUNNING", " RUNNING")
+	disconnect()
 	f.publish("w", success)
 
-	failsQueries.Store(true)
-	response, err := http.Get(f.url + "/events?id=w&after=" + url.QueryEscape(last))
-	testinfra.Must(t, err)
-	defer response.Body.Close()
-	for lines := bufio.NewScanner(response.Body); lines.Scan(); {
-		if strings.HasPrefix(lines.Text(), "data:") {
-			t.Fatalf("got %s; want the stream to end without events", lines.Text())
-		}
-	}
-	if response.StatusCode != http.StatusOK {
-		t.Errorf("got %s; want 200, after which a browser reconnects", response.Status)
-	}
+	failsOther.Store(true)
+	testinfra.Eventually(t, "the hub notices the failure", func() bool { return !f.hub.Connected() })
+	events, _ = f.follow(streamRequest{workflow: "w", lastEventID: last})
+	expect(t, events, "charge CANCELED", " SUCCESS")
 }
 
 func TestRows_reject_a_search_above_the_limit(t *testing.T) {

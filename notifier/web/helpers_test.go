@@ -24,6 +24,7 @@ func TestMain(m *testing.M) { leak.Main(m) }
 type fixture struct {
 	t         *testing.T
 	redis     *miniredis.Miniredis
+	hub       *notifier.Hub
 	ofHub     *redis.Client
 	publisher *notifier.BackgroundPublisher
 	handler   http.Handler
@@ -60,7 +61,10 @@ func start(t *testing.T, options Options) *fixture {
 	mux.Handle("/live/", http.StripPrefix("/live", handler)) // below a prefix, as in most hosts
 	web := httptest.NewServer(mux)
 	t.Cleanup(web.Close)
-	return &fixture{t: t, redis: server, ofHub: client, publisher: publisher, handler: mux, url: web.URL + "/live", client: http.DefaultClient}
+	return &fixture{
+		t: t, redis: server, hub: hub, ofHub: client, publisher: publisher,
+		handler: mux, url: web.URL + "/live", client: http.DefaultClient,
+	}
 }
 
 // publish publishes events of the run "r" of a workflow.
