@@ -78,20 +78,28 @@ func (o TLSOptions) enabled(t redisurl.Target) bool {
 	return o.Mode == TLSOn || t.TLS
 }
 
+// trustsSystem reports whether handshakes need the system's certificates.
+func (o TLSOptions) trustsSystem() bool {
+	if o.Config != nil {
+		return o.Config.RootCAs == nil
+	}
+	return o.CAFile == ""
+}
+
 // config returns a function that supplies the TLS settings for each new connection, or nil if TLS is off. Without a
 // ServerName the client verifies the name of the host that it connects to.
 func (o TLSOptions) config(t redisurl.Target, log *slog.Logger) (func() *tls.Config, error) {
 	if !o.enabled(t) {
 		return nil, nil
 	}
+	if o.trustsSystem() {
+		// Loading the system's certificates is slow, and would otherwise count against the first handshake's timeout.
+		_, _ = x509.SystemCertPool() // the handshake reports an error
+	}
 	if o.Config != nil {
 		config := o.Config.Clone()
 		config.MinVersion = max(config.MinVersion, tls.VersionTLS12)
 		return func() *tls.Config { return config }, nil
-	}
-	if o.CAFile == "" {
-		// Loading the system's certificates is slow, and would otherwise count against the first handshake's timeout.
-		_, _ = x509.SystemCertPool() // the handshake reports an error
 	}
 	files := &certificateFiles{options: o, log: log}
 	if err := files.read(); err != nil {
