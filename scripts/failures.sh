@@ -11,6 +11,7 @@ awk '
 	/^\trunning tests:$/       { timed_out = 1; next }
 	timed_out && /^\t\t/       { tests = tests "    " $1 "\n"; next }
 	                           { timed_out = 0 }
-	/^FAIL\t/                  { sub(/^FAIL\t/, ""); sub(/\t.*/, ""); printf "  %s\n%s", $0, tests; tests = "" }
+	/^FAIL\t/                  { sub(/^FAIL\t/, ""); sub(/\t.*/, ""); printf "  %s\n%s", $0, tests; tests = ""; packages++ }
+	END                        { if (!packages) print "  none; the go command itself failed" }
 ' "$1"
 echo "Their output is in $1"

@@ -28,6 +28,7 @@ test_modules() {
 
 mkdir -p .build
 log=$PWD/.build/tests-$(date +%Y%m%d-%H%M%S).log # the next run must not overwrite the output of a rare failure
+trap 'echo "The output so far is in $log"; exit 130' INT TERM
 if test_modules "$@" 2>&1 | tee "$log"; then
 	rm "$log"
 	exit
