@@ -13,14 +13,16 @@ func TestCompletion_knows_commands_flags_and_running_workflows(t *testing.T) {
 	p.publish("order-18", "r", runs)
 	p.publish("order-$(touch hacked)", "r", runs)
 	p.publish("invoice", "r", runs)
+	// The shell drops the ids that do not fit the last word.
 	for line, want := range map[string]string{
-		"wa":                        "watch",
-		"watch --t":                 "--temporal --temporal-namespace --temporal-profile --timeout",
-		"watch order-17 --j":        "--json",
-		"config --w":                "--workflow",
-		"watch --timeout 1m ":       "invoice order-17 order-18", // the shell drops those that do not fit
-		"watch --namespace other i": "",
-		"locks order-":              "",
+		"wa":                                     "watch",
+		"watch --t":                              "--temporal --temporal-namespace --temporal-profile --timeout",
+		"watch order-17 --j":                     "--json",
+		"config --w":                             "--workflow",
+		"watch --timeout 1m ":                    "invoice order-17 order-18",
+		"watch --timeout 1m --namespace other i": "",
+		"locks order-":                           "",
+		"watch --timeout 1ns ":                   "",
 	} {
 		_, out, _ := runCLI(t, p.env(), append([]string{"__complete"}, strings.Split(line, " ")...)...)
 		var got []string
