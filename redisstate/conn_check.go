@@ -154,7 +154,7 @@ func (c *Conn) remedyOfNetwork(err error, unreached []redisdial.Attempt) string 
 	switch {
 	case dial.Accepted && timedOut: // a Redis without TLS mistakes the handshake for an incomplete command
 		return "the server accepted the connection but does not respond to the TLS handshake; it may be stopped or overloaded; " +
-			"if this port does not use TLS, use redis://, with REDIS_TLS=false if REDIS_TLS_ENABLED is set"
+			"if this port does not use TLS, use redis://, and if REDIS_TLS_ENABLED is true, also set REDIS_TLS=false"
 	case dial.Accepted:
 		return "the server aborted the TLS handshake; see its log, and whether it has too many clients (maxclients); " + proxy
 	case unknownHost:

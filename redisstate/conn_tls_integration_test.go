@@ -40,7 +40,7 @@ func TestCheck_names_the_cause_of_TLS_errors(t *testing.T) {
 		// A server without TLS waits for the rest of what it reads as a command.
 		"TLS to a plain server": {
 			redisstate.Options{URL: "rediss://" + plain.Addr(), DialTimeout: redisstate.DefaultDialTimeout, MaxRetries: -1}, redisstate.ErrUnavailable,
-			"if this port does not use TLS, use redis://, with REDIS_TLS=false if REDIS_TLS_ENABLED is set",
+			"if this port does not use TLS, use redis://, and if REDIS_TLS_ENABLED is true, also set REDIS_TLS=false",
 		},
 		"plain to a TLS server": {
 			redisstate.Options{URL: "redis://" + encrypted.Addr()}, redisstate.ErrUnavailable, "if this port requires TLS, use rediss://",

@@ -61,6 +61,10 @@ func TestDoctor_says_if_a_process_without_a_client_lacks_the_namespace(t *testin
 			t.Errorf("with the variable %q: got %q", variable, text)
 		}
 	}
+	_, found := runDoctor(t, map[string]string{"REDIS_URL": url}, "--namespace", "shop")
+	if text := found["configs namespace"].Text; text != "the keys have the prefix shop" {
+		t.Errorf("with --namespace: got %q", text)
+	}
 }
 
 // withHistory is a server with a deleted workflow, and one on the task queue "orders" whose history has one event.
@@ -112,21 +116,22 @@ func TestDoctor_warns_of_encrypted_histories_without_keys(t *testing.T) {
 		event       *historypb.HistoryEvent
 		keys, queue string
 		want        status
+		text        string
 	}{
 		"a workflow's input":   {event: started(encrypted), want: statusWarn},
 		"an activity's input":  {event: scheduled, want: statusWarn},
 		"an activity's result": {event: completed, want: statusWarn},
 		"a key's id":           {event: started(with("encryption-key-id", "1")), want: statusWarn},
-		"compressed":           {event: started(with("encoding", "binary/zlib")), want: noFinding},
-		"a message's type":     {event: started(with("messageType", "crypto.Order")), want: noFinding},
+		"compressed":           {event: started(with("encoding", "binary/zlib")), want: statusOK, text: "2 workflows"},
+		"a message's type":     {event: started(with("messageType", "crypto.Order")), want: statusOK},
 		"plaintext accepted":   {event: started(encrypted), keys: "none", want: noFinding},
-		"another task queue":   {event: started(encrypted), queue: "other", want: noFinding},
+		"another task queue":   {event: started(encrypted), queue: "other", want: statusOK, text: "0 workflows"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr(), "REDIS_ENCRYPTION_KEYS": test.keys}
 			_, found := runDoctor(t, env, "--temporal", serveStub(t, withHistory{event: test.event}), "--task-queue="+test.queue)
-			wantFinding(t, found, "temporal encryption", test.want, "")
+			wantFinding(t, found, "temporal encryption", test.want, test.text)
 			wantFinding(t, found, "temporal unknown", noFinding, "")
 		})
 	}

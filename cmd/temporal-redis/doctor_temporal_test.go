@@ -100,6 +100,9 @@ func TestDoctor_fails_if_Temporal_denies_the_listing_of_workflows(t *testing.T) 
 	env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
 	_, found := runDoctor(t, env, "--temporal", serveStub(t, unlisting{stub{version: "1.31.0"}}))
 	wantFinding(t, found, "temporal listing", statusFail, "waiting workflows lose their configs")
+	if unknown := found["temporal unknown"]; unknown.Status != statusWarn {
+		t.Errorf("got %+v; want a warning that the histories were not checked", unknown)
+	}
 }
 
 func TestDoctor_finds_workers_without_the_plugin(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"go.temporal.io/sdk/converter"
 
 	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
+	"github.com/compozy/temporal-redis/internal/screen/view"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -23,6 +24,7 @@ const sampledWorkflows, sampledEvents = 10, 20
 // checkEncryption looks for encrypted payloads in histories, because a program that encrypts them does not start unless
 // the plugin has keys. It only warns, since the program may set its keys in code.
 func checkEncryption(ctx context.Context, d *doctorCommand, service workflowservice.WorkflowServiceClient, env cli.Lookup) {
+	const subject = "whether histories are encrypted"
 	options, err := redisstate.OptionsFromEnv(redisstate.Options{URL: d.URL}, env)
 	if err != nil || options.Keys != nil { // checkRedis has reported the error
 		return
@@ -34,7 +36,8 @@ func checkEncryption(ctx context.Context, d *doctorCommand, service workflowserv
 		request.Query = fmt.Sprintf("TaskQueue = %q", d.queue)
 	}
 	listed, err := service.ListWorkflowExecutions(ctx, request)
-	if err != nil { // checkListing reports that
+	if err != nil {
+		d.addUnchecked("temporal", subject, fmt.Sprint("ListWorkflowExecutions failed: ", err))
 		return
 	}
 
@@ -43,7 +46,7 @@ func checkEncryption(ctx context.Context, d *doctorCommand, service workflowserv
 			Namespace: d.TemporalNamespace, Execution: run.GetExecution(), MaximumPageSize: sampledEvents,
 		})
 		if _, isDeleted := errors.AsType[*serviceerror.NotFound](err); err != nil && !isDeleted {
-			d.addUnchecked("temporal", "whether histories are encrypted", fmt.Sprint("GetWorkflowExecutionHistory failed: ", err))
+			d.addUnchecked("temporal", subject, fmt.Sprint("GetWorkflowExecutionHistory failed: ", err))
 			return
 		}
 		if slices.ContainsFunc(start.GetHistory().GetEvents(), hasEncryptedPayload) {
@@ -53,6 +56,8 @@ func checkEncryption(ctx context.Context, d *doctorCommand, service workflowserv
 			return
 		}
 	}
+	d.add(statusOK, "temporal", "encryption", "no payload is marked as encrypted in a sample of %s",
+		view.Count(len(listed.GetExecutions()), "workflow"))
 }
 
 // hasEncryptedPayload ignores headers, because a context propagator may encrypt its field in a program without a codec.

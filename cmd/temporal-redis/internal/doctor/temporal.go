@@ -49,17 +49,14 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 			d.add(statusFail, "temporal", "workers", "%v", err)
 		}
 	}
+	if d.speed {
+		if err := checkSpeed(bounded, d, c); err != nil {
+			d.add(statusFail, "temporal", "speed", "the test workflow did not complete: %v; on a slow server, raise --timeout", err)
+			return
+		}
+		checkExtension(ctx, d, c)
+	}
 	checkEncryption(ctx, d, c.WorkflowService(), env)
-	if !d.speed {
-		return
-	}
-	bounded, cancel = context.WithTimeout(ctx, d.Timeout) // the checks above may have used up the time
-	defer cancel()
-	if err := checkSpeed(bounded, d, c); err != nil {
-		d.add(statusFail, "temporal", "speed", "the test workflow did not complete: %v; on a slow server, raise --timeout", err)
-		return
-	}
-	checkExtension(ctx, d, c)
 }
 
 // checkPollers warns if the server may use Temporal's old task matcher, with which workers need more pollers than the
