@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	commonpb "go.temporal.io/api/common/v1"
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/converter"
 	"google.golang.org/grpc"
 )
@@ -116,6 +117,21 @@ func TestEncrypts_tells_encryption_from_compression_and_encoding(t *testing.T) {
 				t.Errorf("%s in gRPC: got %t, %v", name, got, err)
 			}
 		}
+	}
+}
+
+func TestEncrypts_sees_a_cipher_that_restores_the_request_afterwards(t *testing.T) {
+	t.Parallel()
+	inPlace := func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, next grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+		request, _ := req.(*workflowservice.RespondQueryTaskCompletedRequest)
+		for _, p := range request.GetQueryResult().GetPayloads() {
+			defer func(plain []byte) { p.Data = plain }(p.Data)
+			p.Data = []byte(rand.Text())
+		}
+		return next(ctx, method, req, reply, cc)
+	}
+	if got, err := Encrypts(t.Context(), nil, ChainOf(nil, inPlace)); !got || err != nil {
+		t.Errorf("got %t, %v; want true", got, err)
 	}
 }
 

@@ -101,7 +101,7 @@ func chainEncrypts(ctx context.Context, chain Chain) (encrypts bool, _ error) {
 	encode := func() (encoded *commonpb.Payloads, _ error) {
 		err := send(proto.CloneOf(payloads), func(request any) {
 			sent, _ := request.(*workflowservice.RespondQueryTaskCompletedRequest)
-			hasArrived, encoded = true, sent.GetQueryResult()
+			hasArrived, encoded = true, proto.CloneOf(sent.GetQueryResult()) // an interceptor may restore the request
 		})
 		return encoded, err
 	}
