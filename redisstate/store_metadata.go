@@ -29,7 +29,8 @@ func (s *Store) SetMetadata(ctx context.Context, name string, data []byte, ttl t
 
 // AddMetadata saves data like SetMetadata, but only if the name does not exist yet, and reports
 // whether it did. It may report false for data that it has just saved, if a connection broke and
-// the client retried the command. Unlike SetMetadata, it does not keep the data while the caller's workflow is open.
+// the client retried the command. Unlike SetMetadata, it does not keep the data while the caller's workflow is open. But
+// an activity that reads the data does, so do not read a marker that has to expire.
 func (s *Store) AddMetadata(ctx context.Context, name string, data []byte, ttl time.Duration) (added bool, err error) {
 	return s.writeMetadata(ctx, opAddMetadata, name, data, ttl, "nx")
 }
