@@ -186,8 +186,8 @@ func (s *State) isLaterAttempt(ev *Event) bool {
 	return !s.Final && ev.Attempt > s.event.Attempt
 }
 
-// applyProgress stores the data of a progress event, unless the event's attempt is over. That happens if an outage has
-// delayed the event.
+// applyProgress stores the data of a progress event. An outage can delay the event until its attempt is over. It then
+// counts only after a success, which would otherwise stand beside an earlier value, such as "0 of 1".
 func (s *State) applyProgress(ev *Event) {
 	provesAlive := s.isUnknown() && ev.Call == s.event.Call && ev.Attempt == s.event.Attempt && ev.Time.After(s.Since)
 	if s.isLaterAttempt(ev) || provesAlive { // progress shows that the attempt runs, although the state does not say RUNNING
@@ -195,7 +195,8 @@ func (s *State) applyProgress(ev *Event) {
 	}
 	ofEarlierCall := ev.Call < s.event.Call
 	ofEarlierAttempt := ev.Attempt > 0 && ev.Attempt < s.event.Attempt
-	if !ofEarlierCall && !ofEarlierAttempt && !s.Status.Terminal() {
+	hasFailed := s.Status.Terminal() && s.Status != StatusSuccess
+	if !ofEarlierCall && !ofEarlierAttempt && !hasFailed {
 		s.Progress = progressOf(ev.Data)
 	}
 }

@@ -151,6 +151,16 @@ func TestWorkflow_shows_no_active_task_after_its_end(t *testing.T) {
 }
 
 // After an outage, the worker's buffer follows what Temporal has told meanwhile.
+func TestWorkflow_takes_the_last_progress_of_a_task_that_has_succeeded(t *testing.T) {
+	t.Parallel()
+	var w Workflow
+	w.Apply(progressAt(1, 1, `{"done":0,"total":1}`))
+	w.Apply(chargeAt(3, 1, StatusSuccess, ""))
+	if task, _ := w.Apply(progressAt(2, 1, `{"done":1,"total":1}`)); task.Status != StatusSuccess || task.Note().Text != "1 of 1" {
+		t.Errorf("got %s, %q; want SUCCESS, 1 of 1", task.Status, task.Note().Text)
+	}
+}
+
 func TestWorkflow_ignores_progress_of_an_attempt_that_is_over(t *testing.T) {
 	t.Parallel()
 	w := fold(chargeAt(0, 1, StatusRunning, ""), fromTemporal(chargeAt(5, 1, StatusFailed, "declined")))

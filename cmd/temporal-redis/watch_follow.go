@@ -56,7 +56,7 @@ func (w *watchCommand) showNews(ctx context.Context, next news, outage func() no
 	defer refresh.Stop()
 	absent := time.After(absentAfter)
 	lastEvent := time.Now()
-	var nextDraw time.Time
+	nextDraw := time.Now().Add(minRedrawInterval) // by then the stored events have arrived, so the first table is current
 	for err == nil {
 		select {
 		case ev := <-next.events:
