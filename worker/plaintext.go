@@ -15,45 +15,49 @@ import (
 	"github.com/compozy/temporal-redis/internal/temporalapi/sdkside"
 )
 
-// This file keeps out of Redis what a program hides from Temporal's history.
+// inspector examines clients, to keep out of Redis what a program hides from Temporal's history.
+type inspector struct {
+	hasKeys      bool // the program has set encryption keys, or "none"
+	grpcFailures codecprobe.Failures
+}
 
 // inspectOptions inspects a client that is about to connect, and adds a gRPC interceptor after all others.
-func (p *Plugin) inspectOptions(ctx context.Context, o *client.Options) error {
+func (i *inspector) inspectOptions(ctx context.Context, o *client.Options) error {
 	dialing := o.ConnectionOptions.DialOptions
-	o.ConnectionOptions.DialOptions = append(slices.Clip(dialing), grpc.WithChainUnaryInterceptor(p.grpcFailures.Intercept))
+	o.ConnectionOptions.DialOptions = append(slices.Clip(dialing), grpc.WithChainUnaryInterceptor(i.grpcFailures.Intercept))
 	ofProgram := slices.DeleteFunc(slices.Clone(dialing), func(option grpc.DialOption) bool {
 		_, isOwn := option.(ownDialOption)
 		return isOwn
 	})
-	return p.refusePlaintext(ctx, o.DataConverter, codecprobe.ChainOfOptions(cmp.Or(o.HostPort, client.DefaultHostPort), ofProgram))
+	return i.refusePlaintext(ctx, o.DataConverter, codecprobe.ChainOfOptions(cmp.Or(o.HostPort, client.DefaultHostPort), ofProgram))
 }
 
 // ownDialOption marks the plugin's gRPC interceptors. A probe leaves them out, because they would keep its connection.
 type ownDialOption struct{ grpc.DialOption }
 
 // inspectConnected inspects a data converter, and the connection of a client that the plugin may not have configured.
-func (p *Plugin) inspectConnected(ctx context.Context, data converter.DataConverter, c client.Client) error {
+func (i *inspector) inspectConnected(ctx context.Context, data converter.DataConverter, c client.Client) error {
 	chain := codecprobe.ChainOf(sdkside.InterceptorsOf(c))
-	p.grpcFailures.Add(chain)
-	return p.refusePlaintext(ctx, data, chain)
+	i.grpcFailures.Add(chain)
+	return i.refusePlaintext(ctx, data, chain)
 }
 
 // inspectWorker inspects the client of a worker that starts, unless that client has the plugin.
-func (p *Plugin) inspectWorker(ctx context.Context, registry any) error {
+func (i *inspector) inspectWorker(ctx context.Context, registry any) error {
 	c := sdkside.ClientOfWorker(registry)
 	if c == nil || sdkside.HasPlugin(c, Name) {
 		return nil
 	}
 	sdkside.PrecedeActivityInterceptors(registry)
-	return p.inspectConnected(ctx, sdkside.DataConverterOf(c), c)
+	return i.inspectConnected(ctx, sdkside.DataConverterOf(c), c)
 }
 
 // refusePlaintext returns an error if the program encrypts its payloads, and has given the plugin no keys. With keys it
 // calls none of the program's code. Without keys, it passes one sample through the data converter and the gRPC
 // interceptors, and does not send it. That tells encryption from a codec that only compresses.
-func (p *Plugin) refusePlaintext(ctx context.Context, data converter.DataConverter, chain codecprobe.Chain) error {
+func (i *inspector) refusePlaintext(ctx context.Context, data converter.DataConverter, chain codecprobe.Chain) error {
 	const remedy = "set REDIS_ENCRYPTION_KEYS to a key, or to none if Redis may have plaintext (docs/security.md)"
-	if p.options.Redis.Keys != nil {
+	if i.hasKeys {
 		return nil
 	}
 	encrypts, err := codecprobe.Encrypts(ctx, data, chain)
