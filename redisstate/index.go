@@ -138,7 +138,8 @@ func (x *workflowIndex) versionsOf(ctx context.Context, keys []Key, found []head
 		for i, index := range part {
 			for _, member := range members[i].Val() {
 				digest, id, _ := strings.Cut(member, " ")
-				if id = cmp.Or(indexes[index], id); ids[id] {
+				id = cmp.Or(indexes[index], id)
+				if ids[id] {
 					versions = append(versions, Key{ID: id, Digest: Digest(digest)})
 				}
 			}

@@ -66,7 +66,8 @@ type EraseReport struct {
 // Errors wrap [ErrOpenWorkflows], [ErrInvalidOptions], redisstate.ErrUnavailable or redisstate.ErrDenied, or come from Temporal.
 func (p *Plugin) Erase(ctx context.Context, prefix string, o EraseOptions) (EraseReport, error) {
 	if len(prefix) < 2 || !strings.HasSuffix(prefix, "/") || keys.Check("prefix", prefix) != nil {
-		return EraseReport{}, fmt.Errorf("worker: erase: %w: the prefix is %.100q; use a tenant's id and a slash, such as customer-7/", ErrInvalidOptions, prefix)
+		return EraseReport{}, fmt.Errorf("worker: erase: %w: the prefix is %.100q; use a tenant's id and a slash, such as customer-7/",
+			ErrInvalidOptions, prefix)
 	}
 	rt, err := p.openKeys(ctx)
 	if err != nil {

@@ -66,7 +66,8 @@ func (c *eraseCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup, p
 	var scanned int
 	var shownAt time.Time
 	c.options.OnProgress = func(scannedNow, deleted int) {
-		if scanned = scannedNow; time.Since(shownAt) >= eraseProgressEvery {
+		scanned = scannedNow
+		if time.Since(shownAt) >= eraseProgressEvery {
 			shownAt = time.Now()
 			_, _ = fmt.Fprintf(s.Err, "scanned %d keys, deleted %d\n", scanned, deleted)
 		}
@@ -89,7 +90,8 @@ func (c *eraseCommand) run(ctx context.Context, s cli.Streams, env cli.Lookup, p
 			_, _ = fmt.Fprintln(s.Out, "Only Redis was checked for open workflows; --temporal also asks Temporal.")
 		}
 		if len(report.Open) > 0 {
-			_, _ = fmt.Fprintf(s.Out, "Without --force, open workflows prevent the erasure, such as %s (%d in all).\n", cli.Quoted(report.Open[0]), len(report.Open))
+			_, _ = fmt.Fprintf(s.Out, "Without --force, open workflows prevent the erasure, such as %s (%d in all).\n",
+				cli.Quoted(report.Open[0]), len(report.Open))
 		}
 		_, err = fmt.Fprintf(s.Out, "Not deleted, but expires:\n  %s\n", strings.Join(report.Expiring, "\n  "))
 		return err

@@ -80,7 +80,8 @@ func (n *neighbors) estimateOurs(ctx context.Context, master redis.UniversalClie
 	if err == nil && cursor == 0 && n.cursor != 0 { // the end of a scan may have too few keys
 		names, cursor, err = master.Scan(ctx, 0, "", sampledKeys).Result()
 	}
-	if n.cursor = cursor; err != nil || len(names) == 0 {
+	n.cursor = cursor
+	if err != nil || len(names) == 0 {
 		return 0, 0, err
 	}
 

@@ -49,10 +49,11 @@ func ChainOf(conn *grpc.ClientConn, interceptors grpc.UnaryClientInterceptor) Ch
 		return nil
 	}
 	return func(ctx context.Context, method string, request, reply any, last func(any)) error {
-		return interceptors(ctx, method, request, reply, conn, func(_ context.Context, _ string, request, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+		invoke := func(_ context.Context, _ string, request, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
 			last(request)
 			return nil
-		})
+		}
+		return interceptors(ctx, method, request, reply, conn, invoke)
 	}
 }
 

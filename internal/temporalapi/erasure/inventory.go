@@ -128,7 +128,8 @@ func (e *erasure) scan(ctx context.Context, client redis.UniversalClient, patter
 			}
 			e.mu.Unlock()
 			e.advance(len(names), 0)
-			if cursor = next; cursor == 0 {
+			cursor = next
+			if cursor == 0 {
 				return nil
 			}
 		}

@@ -106,7 +106,8 @@ func (e *erasure) listOpen(ctx context.Context, visit func(id string)) error {
 				visit(id)
 			}
 		}
-		if request.NextPageToken = page.GetNextPageToken(); err != nil || len(request.NextPageToken) == 0 {
+		request.NextPageToken = page.GetNextPageToken()
+		if err != nil || len(request.NextPageToken) == 0 {
 			return err
 		}
 	}

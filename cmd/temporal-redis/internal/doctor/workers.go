@@ -120,7 +120,8 @@ func addWorkers(d *doctorCommand, polling map[string]bool, plugins map[string]pl
 		text += "; add it to the clients of " + strings.Join(without, ", ")
 	}
 	if old := identities[oldPlugin]; len(old) > 0 {
-		text += "; stop or upgrade " + strings.Join(old, ", ") + ": releases before " + oldestInFleet + " cannot run beside this one, and may ignore its locks and limits"
+		text += "; stop or upgrade " + strings.Join(old, ", ") + ": releases before " + oldestInFleet +
+			" cannot run beside this one, and may ignore its locks and limits"
 	}
 	if unknown := identities[noHeartbeat]; len(unknown) > 0 {
 		text += "; the server has no heartbeat from " + strings.Join(unknown, ", ") +
