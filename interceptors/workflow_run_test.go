@@ -216,3 +216,34 @@ func TestProgressIsPublishedForItsTask(t *testing.T) {
 	}
 	t.Error("got no progress event of the task")
 }
+
+func TestCallsOfANamedTaskPublishTheirRounds(t *testing.T) {
+	t.Parallel()
+	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
+	env.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "step"})
+	env.ExecuteWorkflow(func(ctx workflow.Context) (err error) {
+		ctx = workflow.WithActivityOptions(ctx, workflow.ActivityOptions{StartToCloseTimeout: time.Minute})
+		for _, width := range []int{2, 1, 2} {
+			var calls []workflow.Future
+			for range width {
+				calls = append(calls, workflow.ExecuteActivity(interceptors.WithTask(ctx, "named"), "step"))
+			}
+			for _, call := range calls {
+				err = errors.Join(err, call.Get(ctx, nil))
+			}
+		}
+		return errors.Join(err, workflow.ExecuteActivity(ctx, "step").Get(ctx, nil))
+	})
+	if err := env.GetWorkflowError(); err != nil {
+		t.Fatal(err)
+	}
+	var rounds, ends [7]int64 // by call, and by round
+	for _, ev := range env.Events(t.Context(), workflowID, ended) {
+		if ev.Final {
+			rounds[ev.Call], ends[ev.Round] = ev.Round, max(ends[ev.Round], ev.RoundEnd)
+		}
+	}
+	if rounds != [7]int64{1: 1, 2: 1, 3: 3, 4: 4, 5: 4} || ends != [7]int64{1: 2, 3: 3, 4: 5} {
+		t.Errorf("got the rounds %v and the ends %v; want the calls 1 to 2, 3, and 4 to 5", rounds, ends)
+	}
+}

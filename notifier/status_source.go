@@ -15,9 +15,9 @@ import (
 type StatusSource interface {
 	// States returns one event for the newest run of a workflow id and one for each known task of
 	// it, or none if the workflow id is unknown. It sets RunID, WorkflowType, Started, RunCreated, TaskID,
-	// Call, Overlaps, ActivityID, ActivityType, Attempt, Try, Status, Reason, NextAttempt, Final and Time; other fields
-	// are ignored. ctx has a deadline; AwaySince(ctx) reports whether Redis is unavailable. States must be safe for
-	// concurrent use.
+	// Call, Round, RoundEnd, ActivityID, ActivityType, Attempt, Try, Status, Reason, NextAttempt, Final and Time; other
+	// fields are ignored. ctx has a deadline; AwaySince(ctx) reports whether Redis is unavailable. States must be safe
+	// for concurrent use.
 	States(ctx context.Context, workflowID string) ([]Event, error)
 }
 

@@ -1,43 +1,34 @@
 package notifier
 
-// calls remembers what a Task needs of its activity calls besides the last one. If calls overlap, the last one to be
-// scheduled does not speak for the others. The zero value is ready for use.
+import (
+	"slices"
+
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
+)
+
+// calls remembers what a Task needs of its activity calls besides the last one, which does not speak for the others of its
+// round. The outcome depends only on the newest status of each call, and not on their order, so a reader that starts from a
+// snapshot agrees with a live one. The zero value is ready for use.
 type calls struct {
-	overlap bool
-	first   int64           // the latest call that is known to have started while no other was open
-	open    map[int64]State // the earlier calls that have no final status, by Event.Call
-	ended   map[int64]bool  // the other earlier calls, whose late events are ignored
-	failed  State           // the first call that has overlapped with another and has failed for good; zero if none has
+	round, roundEnd int64 // the highest Event.Round and Event.RoundEnd so far
+
+	// These describe the calls before the last one.
+	open       map[int64]State // those without a result, by Event.Call
+	ended      map[int64]bool  // the others, whose late events are ignored
+	unfinished []int64         // the open ones that have not succeeded, sorted
+	failed     State           // the last one that has failed for good; zero if none has
 }
 
 // apply records an event. last is the state of the last call before that event.
 func (c *calls) apply(ev *Event, last State) {
-	c.overlap = c.overlap || ev.Overlaps
-	// Only the workflow's own events have Overlaps. A reader may add CANCELED itself, at the end of the workflow.
-	startedAlone := !ev.Overlaps && ev.Attempt == 0 && (ev.Status == StatusPending || ev.Final && ev.Status != StatusCanceled)
-	if startedAlone && ev.Call > c.first {
-		c.first = ev.Call
-		if c.failed.Event().Call < c.first { // the workflow has tried again
-			c.failed = State{}
-		}
-	}
-	state := last
+	c.round, c.roundEnd = max(c.round, ev.Round), max(c.roundEnd, ev.RoundEnd)
 	switch lastCall := last.Event().Call; {
 	case ev.Call > lastCall:
 		c.keep(last)
-		state = State{}
-		state.apply(ev)
-	case ev.Call == lastCall:
-		state.apply(ev)
-	case c.ended[ev.Call]:
-		return
-	default:
-		state = c.open[ev.Call]
+	case ev.Call < lastCall && !c.ended[ev.Call]:
+		state := c.open[ev.Call]
 		state.apply(ev)
 		c.keep(state)
-	}
-	if ev.Overlaps && ev.Call >= c.first && state.Final && state.Status.Failure() && c.failed.Status == "" {
-		c.failed = state
 	}
 }
 
@@ -50,27 +41,40 @@ func (c *calls) keep(state State) {
 	if c.open == nil {
 		c.open, c.ended = make(map[int64]State), make(map[int64]bool)
 	}
-	if state.Final {
+	isFinished := state.Done() && state.Reason != reason.WorkflowEnded
+	if isFinished && state.Final {
 		delete(c.open, call)
 		c.ended[call] = true
 	} else {
 		c.open[call] = state
 	}
+	switch at, isListed := slices.BinarySearch(c.unfinished, call); {
+	case isListed && isFinished:
+		c.unfinished = slices.Delete(c.unfinished, at, at+1)
+	case !isListed && !isFinished:
+		c.unfinished = slices.Insert(c.unfinished, at, call)
+	}
+	if hasFailed(state) && call > c.failed.Event().Call {
+		c.failed = state
+	}
 }
 
 // shown returns the state of the task, given that of its last call; see Task.State.
 func (c *calls) shown(last State) State {
-	if c.failed.Status != "" {
-		return c.failed
-	}
-	if !c.overlap || !last.Done() {
+	if c.round == 0 || hasFailed(last) { // events of 1.0 and a program's own have no rounds
 		return last
 	}
-	shown, oldest := last, last.Event().Call
-	for call, state := range c.open {
-		if call < oldest && !state.Done() {
-			shown, oldest = state, call
-		}
+	first := c.round
+	if last.Event().Call > c.roundEnd {
+		first = max(first, c.roundEnd+1)
 	}
-	return shown
+	if c.failed.Event().Call >= first {
+		return c.failed
+	}
+	if at, _ := slices.BinarySearch(c.unfinished, first); last.Done() && at < len(c.unfinished) {
+		return c.open[c.unfinished[at]]
+	}
+	return last
 }
+
+func hasFailed(s State) bool { return s.Final && s.Status.Failure() }

@@ -3,6 +3,8 @@ package notifier
 import (
 	"testing"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/bridge/reason"
 )
 
 func TestTask_shows_what_matters_most_of_its_calls(t *testing.T) {
@@ -10,21 +12,27 @@ func TestTask_shows_what_matters_most_of_its_calls(t *testing.T) {
 	alone := func(call int64, attempt int32, s Status) Event {
 		return changed(chargeAt(int(call), attempt, s, ""), func(ev *Event) { ev.Call = call })
 	}
-	overlapping := func(call int64, s Status) Event {
-		return changed(alone(call, 0, s), func(ev *Event) { ev.Overlaps = true })
+	in := func(round, end, call int64, s Status) Event {
+		return changed(alone(call, 0, s), func(ev *Event) { ev.Round, ev.RoundEnd = round, end })
 	}
+	failed, succeeded := in(1, 0, 1, StatusFailed), in(1, 2, 2, StatusSuccess)
+	abandoned := changed(in(1, 2, 1, StatusCanceled), func(ev *Event) { ev.Reason = reason.WorkflowEnded })
 	for name, test := range map[string]struct {
 		events []Event
 		want   Status
 	}{
-		"a failure, and then a success": {[]Event{overlapping(1, StatusFailed), overlapping(2, StatusSuccess)}, StatusFailed},
-		"a success, and then a failure": {[]Event{overlapping(2, StatusSuccess), overlapping(1, StatusTimedOut)}, StatusTimedOut},
-		"a further call":                {[]Event{overlapping(1, StatusFailed), overlapping(2, StatusSuccess), alone(3, 0, StatusSuccess)}, StatusSuccess},
-		"a further overlapping call":    {[]Event{overlapping(1, StatusFailed), overlapping(3, StatusPending), alone(3, 1, StatusSuccess)}, StatusFailed},
-		"an open call":                  {[]Event{alone(1, 1, StatusRunning), overlapping(2, StatusSuccess)}, StatusRunning},
-		"an open call, and the end":     {[]Event{alone(1, 1, StatusRunning), overlapping(2, StatusSuccess), ownAt(9, StatusFailed, "")}, StatusCanceled},
-		"a late event":                  {[]Event{overlapping(1, StatusSuccess), overlapping(2, StatusSuccess), alone(1, 1, StatusRunning)}, StatusSuccess},
-		"a retry that succeeds":         {[]Event{alone(1, 1, StatusFailed), overlapping(2, StatusSuccess), overlapping(1, StatusSuccess)}, StatusSuccess},
+		"a failure, and then a success": {[]Event{failed, succeeded}, StatusFailed},
+		"a success, and then a failure": {[]Event{in(1, 0, 2, StatusSuccess), in(1, 2, 1, StatusTimedOut)}, StatusTimedOut},
+		"two failures":                  {[]Event{in(1, 0, 2, StatusTimedOut), in(1, 2, 1, StatusFailed)}, StatusTimedOut},
+		"a further round":               {[]Event{failed, succeeded, in(3, 0, 3, StatusSuccess), in(3, 4, 4, StatusSuccess)}, StatusSuccess},
+		"a further round that runs":     {[]Event{failed, succeeded, alone(3, 1, StatusRunning)}, StatusRunning},
+		"a further call of the round":   {[]Event{failed, in(1, 0, 2, StatusSuccess), alone(3, 1, StatusRunning)}, StatusFailed},
+		"a round whose end was lost":    {[]Event{failed, alone(2, 1, StatusRunning), in(3, 3, 3, StatusSuccess)}, StatusSuccess},
+		"an open call":                  {[]Event{alone(1, 1, StatusRunning), in(1, 0, 2, StatusSuccess)}, StatusRunning},
+		"an open call, and the end":     {[]Event{alone(1, 1, StatusRunning), in(1, 0, 2, StatusSuccess), ownAt(9, StatusFailed, "")}, StatusCanceled},
+		"a call that the end canceled":  {[]Event{in(1, 0, 2, StatusSuccess), abandoned}, StatusCanceled},
+		"a late event":                  {[]Event{in(1, 0, 1, StatusSuccess), succeeded, alone(1, 1, StatusRunning)}, StatusSuccess},
+		"a retry that succeeds":         {[]Event{alone(1, 1, StatusFailed), in(1, 0, 2, StatusSuccess), in(1, 2, 1, StatusSuccess)}, StatusSuccess},
 		"one call after another":        {[]Event{alone(1, 0, StatusFailed), alone(2, 0, StatusSuccess)}, StatusSuccess},
 		"a result that was lost":        {[]Event{alone(1, 1, StatusRunning), alone(2, 0, StatusSuccess)}, StatusSuccess},
 	} {

@@ -16,8 +16,8 @@ type Task struct {
 	// Name is the task id. Without one, it is the activity's type, or else its id, or else "task N".
 	Name         string
 	ActivityType string
-	// State is the state of the task's last activity call. If calls overlap, it is that of the first one that has failed
-	// for good, until a call starts after all have ended. Without such a failure, the task is not done while any of them is open.
+	// State is the state of the task's last activity call. If a call of the same round has failed for good, it is that of
+	// the last such call; see Event.Round. Without a failure, the task is not done while a call of the round is open.
 	State
 	// Try is the number of the latest attempt of the last call. It is the number that the activity's code sees, so it
 	// does not count requeues. It is 0 before the first attempt.
@@ -113,7 +113,9 @@ func (t *Task) loseTrack(at time.Time) {
 func (t *Task) addStep(ev *Event) {
 	s := stepOf(ev)
 	if !s.fromSource {
-		t.steps = slices.DeleteFunc(t.steps, func(other step) bool { return other.fromSource && other.compare(s) == 0 })
+		at, _ := slices.BinarySearchFunc(t.steps, s, step.compare)
+		rest := slices.DeleteFunc(t.steps[at:], func(other step) bool { return other.fromSource && other.compare(s) == 0 })
+		t.steps = t.steps[:at+len(rest)]
 	}
 	if ev.Call >= t.Event().Call {
 		t.Try = max(t.Try, s.try)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"runtime"
 	"testing"
 	"time"
 
@@ -70,5 +71,41 @@ func TestWorkflows_asks_the_status_source_about_quiet_workflows(t *testing.T) {
 	}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v; want %v", got, want)
+	}
+}
+
+func TestWorkflow_lists_the_state_of_a_named_task_after_its_other_calls(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{})
+	f.publish("w", running,
+		notifier.Event{TaskID: "sync", Call: 1, Round: 1, Status: notifier.StatusFailed, Final: true},
+		notifier.Event{TaskID: "sync", Call: 2, Attempt: 1, Status: notifier.StatusRunning})
+	for _, ofWorkflow := range []notifier.Event{running, success} {
+		f.publish("w", ofWorkflow)
+		var state workflowState
+		f.get("/workflow?id=w", &state)
+		if len(state.Events) != 2 || state.Events[1].Status != notifier.StatusFailed {
+			t.Errorf("%s: got %+v; want two calls, the failed one last", ofWorkflow.Status, state.Events)
+		}
+	}
+}
+
+// Allocations stand in for time. It is not parallel: it counts those of the whole process.
+func TestWorkflow_ends_open_tasks_in_linear_time(t *testing.T) {
+	const calls = 1000
+	f := start(t, Options{})
+	var events []notifier.Event
+	for call := range int64(calls) {
+		events = append(events, notifier.Event{TaskID: "Sync", ActivityType: "Sync", Call: call + 1, Status: notifier.StatusPending})
+	}
+	f.publish("w", append(events, success)...)
+
+	var state workflowState
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f.get("/workflow?id=w", &state)
+	runtime.ReadMemStats(&after)
+	if perCall := (after.Mallocs - before.Mallocs) / calls; len(state.Events) != calls || perCall > 400 {
+		t.Errorf("got %d events, and %d allocations for each; want %d, and at most 400", len(state.Events), perCall, calls)
 	}
 }

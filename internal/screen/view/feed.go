@@ -15,14 +15,16 @@ import (
 //
 // The zero value is ready for use. It is not safe for concurrent use.
 type Feed struct {
-	// KeepsAll makes the feed only add the final statuses of tasks, for a reader that wants every event.
+	// KeepsAll makes the feed only add the final statuses of tasks at the end of the workflow, for a reader that wants every event.
 	KeepsAll bool
 
 	runID    string           // the newest run
 	end      *notifier.Event  // its final event, or nil
 	subjects map[string]*told // by Event.TaskKey: the run and its calls, and the open calls of earlier runs
 	added    int              // counts the subjects, to order them
-	named    notifier.Workflow
+
+	named    notifier.Workflow        // the tasks of the newest run that have a name
+	lastTold map[*notifier.Task]*told // for each of them, the call of the reader's last event, unless that was a repetition
 }
 
 // told is what the reader was told about a run or an activity call.
@@ -30,6 +32,7 @@ type told struct {
 	state  notifier.Event // the current status
 	isOpen bool           // the last event that the reader got is not final
 	order  int
+	task   *notifier.Task // in Feed.named; nil if the call has no task name
 }
 
 // Resume records the events that the reader has got from an earlier stream.
@@ -46,6 +49,7 @@ func (f *Feed) Resume(past []notifier.Event) {
 func (f *Feed) Add(ev notifier.Event) []notifier.Event {
 	if f.subjects == nil {
 		f.subjects = make(map[string]*told)
+		f.lastTold = make(map[*notifier.Task]*told)
 	}
 	isOfStatus := ev.Kind == notifier.KindStatus || ev.Kind == notifier.KindProgress && ev.Call > 0
 	switch {
@@ -58,24 +62,24 @@ func (f *Feed) Add(ev notifier.Event) []notifier.Event {
 	}
 
 	subject, isLate := f.record(ev)
-	hasOutlivedRun := f.end != nil && !ev.OfWorkflow() && !ev.Final && ev.RunID != ""
-	switch {
-	case f.KeepsAll:
-	case isLate:
+	if isLate && !f.KeepsAll {
 		return nil
-	case hasOutlivedRun:
-		return []notifier.Event{f.close(subject)}
 	}
 	subject.isOpen = !ev.Final
+	f.lastTold[subject.task] = subject
 
+	events := []notifier.Event{ev}
+	hasOutlivedRun := f.end != nil && !ev.OfWorkflow() && !ev.Final && ev.RunID != ""
 	switch {
 	case ev.EndsWorkflow():
 		f.end = &ev
 		return append(f.closeAll(), ev)
+	case hasOutlivedRun && f.KeepsAll:
+		events = append(events, f.close(subject))
 	case hasOutlivedRun:
-		return []notifier.Event{ev, f.close(subject)}
+		events[0] = f.close(subject)
 	}
-	return append([]notifier.Event{ev}, f.hiddenBy(ev)...)
+	return append(events, f.repeat(subject.task)...)
 }
 
 // addOfEarlierRun passes on the result of a task that the reader shows as open.
@@ -96,8 +100,10 @@ func (f *Feed) beginRun(runID string) {
 	if f.runID != "" || f.end != nil {
 		replaced := f.namesOfRun()
 		maps.DeleteFunc(f.subjects, func(_ string, subject *told) bool {
-			return !subject.isOpen || subject.state.OfWorkflow() || f.isEarlier(subject) && replaced[subject.state.TaskID]
+			return !subject.isOpen || subject.state.OfWorkflow() || f.isEarlier(&subject.state) && replaced[subject.state.TaskID]
 		})
+		f.named = notifier.Workflow{}
+		clear(f.lastTold)
 	}
 	f.runID, f.end = runID, nil
 }
@@ -113,6 +119,9 @@ func (f *Feed) record(ev notifier.Event) (subject *told, isLate bool) {
 		f.added++
 		subject = &told{order: f.added}
 		f.subjects[ev.TaskKey()] = subject
+	}
+	if ev.Call > 0 && ev.TaskID != ev.ActivityType {
+		subject.task, _ = f.named.Apply(ev)
 	}
 	if isKnown && precedes(ev, subject.state) {
 		return subject, true
@@ -130,17 +139,20 @@ func precedes(ev, state notifier.Event) bool {
 	return ev.Status == notifier.StatusPending && ev.Attempt == 0 && state.Status != notifier.StatusPending && !state.Final
 }
 
-// hiddenBy returns the state of a named task if ev, which is about another of its calls, would replace it for the reader.
-func (f *Feed) hiddenBy(ev notifier.Event) []notifier.Event {
-	if f.KeepsAll || ev.Call == 0 || ev.TaskID == ev.ActivityType {
+// repeat returns the state of a named task if an event of another of its calls has replaced it for the reader.
+func (f *Feed) repeat(task *notifier.Task) []notifier.Event {
+	last := f.lastTold[task]
+	if task == nil || last == nil || f.KeepsAll && f.end == nil {
 		return nil
 	}
-	ev.Data = nil
-	task, _ := f.named.Apply(ev)
 	state := task.Event()
-	if state.Call == ev.Call || state.Status == ev.Status {
+	if f.end != nil && !state.Final {
+		state = f.endOf(state)
+	}
+	if state.Call == last.state.Call || state.Status == last.state.Status {
 		return nil
 	}
+	delete(f.lastTold, task)
 	state.ID, state.Snapshot = 0, true
 	return []notifier.Event{state}
 }
@@ -149,25 +161,30 @@ func (f *Feed) hiddenBy(ev notifier.Event) []notifier.Event {
 func (f *Feed) closeAll() (ends []notifier.Event) {
 	replaced := f.namesOfRun()
 	for _, subject := range slices.SortedFunc(maps.Values(f.subjects), func(a, b *told) int { return cmp.Compare(a.order, b.order) }) {
-		if !subject.isOpen || subject.state.OfWorkflow() || f.isEarlier(subject) && replaced[subject.state.TaskID] {
+		if !subject.isOpen || subject.state.OfWorkflow() || f.isEarlier(&subject.state) && replaced[subject.state.TaskID] {
 			continue
 		}
-		end := f.close(subject)
-		ends = append(ends, end)
-		if !end.EarlierRun {
-			ends = append(ends, f.hiddenBy(end)...)
-		}
+		ends = append(ends, f.close(subject))
+	}
+	for _, task := range f.named.Tasks {
+		ends = append(ends, f.repeat(task)...)
 	}
 	return ends
 }
 
-// close returns the final status of a task whose workflow has ended.
+// close gives a task whose workflow has ended its final status, and returns it.
 func (f *Feed) close(subject *told) notifier.Event {
-	last := subject.state
+	subject.state, subject.isOpen = f.endOf(subject.state), false
+	f.lastTold[subject.task] = subject
+	return subject.state
+}
+
+// endOf returns the final status that follows the last one of a task, if its workflow has ended.
+func (f *Feed) endOf(last notifier.Event) notifier.Event {
 	end := notifier.Event{
 		Kind: notifier.KindStatus, WorkflowID: last.WorkflowID, RunID: last.RunID, TaskID: last.TaskID, Call: last.Call,
 		ActivityID: last.ActivityID, ActivityType: last.ActivityType, Status: last.Status, Reason: last.Reason, Previous: last.Status,
-		Final: true, EarlierRun: f.isEarlier(subject), Time: f.end.Time,
+		Final: true, EarlierRun: f.isEarlier(&last), Time: f.end.Time,
 	}
 	switch {
 	case last.Status.Terminal():
@@ -176,19 +193,18 @@ func (f *Feed) close(subject *told) notifier.Event {
 	default:
 		end.Status, end.Reason = notifier.StatusCanceled, reason.WorkflowEnded
 	}
-	subject.state, subject.isOpen = end, false
 	return end
 }
 
-func (f *Feed) isEarlier(subject *told) bool {
-	return subject.state.RunID != "" && subject.state.RunID != f.runID
+func (f *Feed) isEarlier(state *notifier.Event) bool {
+	return state.RunID != "" && state.RunID != f.runID
 }
 
 // namesOfRun returns the task names of the newest run. For the reader, they replace those of earlier runs.
 func (f *Feed) namesOfRun() map[string]bool {
 	names := make(map[string]bool)
 	for _, subject := range f.subjects {
-		if !f.isEarlier(subject) {
+		if !f.isEarlier(&subject.state) {
 			names[subject.state.TaskID] = true
 		}
 	}

@@ -1,0 +1,122 @@
+package view
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/seed"
+	"github.com/compozy/temporal-redis/notifier"
+)
+
+// namedCalls plays a workflow that calls one named task at random.
+type namedCalls struct {
+	random      *rand.Rand
+	log         []notifier.Event
+	open        []int64
+	round, last int64
+	hasFailed   bool // in the last round
+}
+
+func (c *namedCalls) add(call int64, ev notifier.Event) {
+	ev.Kind, ev.RunID, ev.TaskID, ev.ActivityType, ev.Call = notifier.KindStatus, "r", "sync", "Sync", call
+	c.log = append(c.log, ev)
+}
+
+// step starts or ends a call, and returns the status that the task must have then.
+func (c *namedCalls) step() notifier.Status {
+	if len(c.open) == 0 || c.random.IntN(5) < 2 {
+		c.start()
+	} else {
+		c.end()
+	}
+	switch {
+	case c.hasFailed:
+		return notifier.StatusFailed
+	case len(c.open) > 0:
+		return notifier.StatusRunning
+	}
+	return notifier.StatusSuccess
+}
+
+func (c *namedCalls) start() {
+	c.last++
+	if len(c.open) == 0 {
+		c.round, c.hasFailed = c.last, false
+	}
+	c.open = append(c.open, c.last)
+	if isLocal := c.random.IntN(3) == 0; !isLocal {
+		c.add(c.last, notifier.Event{Status: notifier.StatusPending, Round: c.round})
+	}
+	c.add(c.last, notifier.Event{Status: notifier.StatusRunning, Attempt: 1})
+}
+
+func (c *namedCalls) end() {
+	at := c.random.IntN(len(c.open))
+	call := c.open[at]
+	c.open = slices.Delete(c.open, at, at+1)
+	result := notifier.Event{Status: notifier.StatusSuccess, Final: true, Round: c.round}
+	if c.random.IntN(3) == 0 {
+		result.Status, c.hasFailed = notifier.StatusFailed, true
+	}
+	if len(c.open) == 0 {
+		result.RoundEnd = c.last
+	}
+	c.add(call, notifier.Event{Status: result.Status, Attempt: 1})
+	c.add(call, result)
+}
+
+// snapshot returns the last status of each call, in any order.
+func (c *namedCalls) snapshot() []notifier.Event {
+	last := make(map[int64]notifier.Event)
+	for _, ev := range c.log {
+		last[ev.Call] = ev
+	}
+	var states []notifier.Event
+	for _, call := range slices.Sorted(maps.Keys(last)) {
+		states = slices.Insert(states, c.random.IntN(len(states)+1), last[call])
+	}
+	return states
+}
+
+// statusesAfter returns the task's status for the reader of each feed, and then in a Workflow.
+func statusesAfter(events []notifier.Event, feeds ...*Feed) []notifier.Status {
+	var w notifier.Workflow
+	statuses := make([]notifier.Status, len(feeds)+1)
+	for _, ev := range events {
+		w.Apply(ev)
+		for i, feed := range feeds {
+			for _, sent := range feed.Add(ev) {
+				if !sent.OfWorkflow() {
+					statuses[i] = sent.Status
+				}
+			}
+		}
+	}
+	statuses[len(feeds)] = w.Tasks[0].Status
+	return statuses
+}
+
+func TestReaders_of_the_log_and_of_a_snapshot_agree_on_a_named_task(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(seed.Get(), 0))
+	terminated := notifier.Event{Kind: notifier.KindStatus, RunID: "r", Status: notifier.StatusFailed, Final: true}
+	for range 30 {
+		calls := namedCalls{random: random}
+		for range 14 {
+			want := calls.step()
+			wantAtEnd := want
+			if want == notifier.StatusRunning {
+				wantAtEnd = notifier.StatusCanceled
+			}
+			for _, events := range [][]notifier.Event{slices.Clip(calls.log), calls.snapshot()} {
+				got := statusesAfter(events, new(Feed))
+				got = append(got, statusesAfter(append(events, terminated), new(Feed), &Feed{KeepsAll: true})...)
+				if want := []notifier.Status{want, want, wantAtEnd, wantAtEnd, wantAtEnd}; !slices.Equal(got, want) {
+					t.Fatalf("SEED=%d: got %v; want %v, after %+v", seed.Get(), got, want, events)
+				}
+			}
+		}
+	}
+}
