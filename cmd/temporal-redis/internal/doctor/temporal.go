@@ -52,9 +52,9 @@ func checkTemporal(ctx context.Context, d *doctorCommand, options client.Options
 	if d.speed {
 		if err := checkSpeed(bounded, d, c); err != nil {
 			d.add(statusFail, "temporal", "speed", "the test workflow did not complete: %v; on a slow server, raise --timeout", err)
-			return
+		} else {
+			checkExtension(ctx, d, c)
 		}
-		checkExtension(ctx, d, c)
 	}
 	checkEncryption(ctx, d, c.WorkflowService(), env)
 }
