@@ -21,6 +21,7 @@ type State struct {
 
 	event     *Event // the event of the current status; nil before the first event
 	published *Event // the last value of event that did not come from a status source; may be nil
+	attempt   int32  // the highest Event.Attempt of the call; its final event has none
 }
 
 // Event returns the event that is current, with all its fields, or the zero Event if there was none.
@@ -142,7 +143,7 @@ func (s *State) isReplacedBy(ev *Event) bool {
 
 func (s *State) applyStatus(ev *Event) {
 	if s.isLaterAttempt(ev) {
-		s.Progress = nil
+		s.Progress, s.attempt = nil, ev.Attempt
 	}
 	newReason := ev.Reason
 	if ev.Status == s.Status && ev.Status.Terminal() && ev.Final {
@@ -194,7 +195,7 @@ func (s *State) applyProgress(ev *Event) {
 		s.applyStatus(runningOf(ev))
 	}
 	ofEarlierCall := ev.Call < s.event.Call
-	ofEarlierAttempt := ev.Attempt > 0 && ev.Attempt < s.event.Attempt
+	ofEarlierAttempt := ev.Attempt > 0 && ev.Attempt < s.attempt
 	hasFailed := s.Status.Terminal() && s.Status != StatusSuccess
 	if !ofEarlierCall && !ofEarlierAttempt && !hasFailed {
 		s.Progress = progressOf(ev.Data)

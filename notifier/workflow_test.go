@@ -151,13 +151,12 @@ func TestWorkflow_shows_no_active_task_after_its_end(t *testing.T) {
 }
 
 // After an outage, the worker's buffer follows what Temporal has told meanwhile.
-func TestWorkflow_takes_the_last_progress_of_a_task_that_has_succeeded(t *testing.T) {
+func TestWorkflow_takes_the_last_progress_of_the_attempt_that_has_succeeded(t *testing.T) {
 	t.Parallel()
-	var w Workflow
-	w.Apply(progressAt(1, 1, `{"done":0,"total":1}`))
-	w.Apply(chargeAt(3, 1, StatusSuccess, ""))
-	if task, _ := w.Apply(progressAt(2, 1, `{"done":1,"total":1}`)); task.Status != StatusSuccess || task.Note().Text != "1 of 1" {
-		t.Errorf("got %s, %q; want SUCCESS, 1 of 1", task.Status, task.Note().Text)
+	final, late, ofFailed := chargeAt(5, 0, StatusSuccess, ""), progressAt(4, 2, `{"done":9,"total":9}`), progressAt(1, 1, `{"done":3,"total":9}`)
+	task := fold(progressAt(3, 2, `{"done":0,"total":9}`), final, late, ofFailed).Tasks[0]
+	if task.Status != StatusSuccess || !task.Final || task.Note().Text != "9 of 9" {
+		t.Errorf("got %s, %q; want a final SUCCESS, 9 of 9", task.Status, task.Note().Text)
 	}
 }
 
