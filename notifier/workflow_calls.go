@@ -7,8 +7,8 @@ import (
 )
 
 // calls remembers what a Task needs of its activity calls besides the last one, which does not speak for the others of its
-// round. The outcome depends only on the newest status of each call, and not on their order, so a reader that starts from a
-// snapshot agrees with a live one. The zero value is ready for use.
+// round. The outcome depends only on the newest status of each call, and not on their order. So a reader that starts from a
+// snapshot agrees with a live one, once a call of the round has a final event. The zero value is ready for use.
 type calls struct {
 	round, roundEnd int64 // the highest Event.Round and Event.RoundEnd so far
 
@@ -54,7 +54,8 @@ func (c *calls) keep(state State) {
 	case !isListed && !isFinished:
 		c.unfinished = slices.Insert(c.unfinished, at, call)
 	}
-	if hasFailed(state) && call > c.failed.Event().Call {
+	hasRound := state.Event().Round > 0 // a worker of 1.0 states none, so the next call may be a retry
+	if hasFailed(state) && hasRound && call > c.failed.Event().Call {
 		c.failed = state
 	}
 }

@@ -34,6 +34,7 @@ func TestTask_shows_what_matters_most_of_its_calls(t *testing.T) {
 		"a late event":                  {[]Event{in(1, 0, 1, StatusSuccess), succeeded, alone(1, 1, StatusRunning)}, StatusSuccess},
 		"a retry that succeeds":         {[]Event{alone(1, 1, StatusFailed), in(1, 0, 2, StatusSuccess), in(1, 2, 1, StatusSuccess)}, StatusSuccess},
 		"one call after another":        {[]Event{alone(1, 0, StatusFailed), alone(2, 0, StatusSuccess)}, StatusSuccess},
+		"a retry on a worker of 1.0":    {[]Event{in(1, 0, 1, StatusPending), alone(1, 0, StatusFailed), alone(2, 0, StatusSuccess)}, StatusSuccess},
 		"a result that was lost":        {[]Event{alone(1, 1, StatusRunning), alone(2, 0, StatusSuccess)}, StatusSuccess},
 	} {
 		if got := fold(test.events...).Tasks[0].Status; got != test.want {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -113,9 +114,9 @@ func (t *Task) loseTrack(at time.Time) {
 func (t *Task) addStep(ev *Event) {
 	s := stepOf(ev)
 	if !s.fromSource {
-		at, _ := slices.BinarySearchFunc(t.steps, s, step.compare)
-		rest := slices.DeleteFunc(t.steps[at:], func(other step) bool { return other.fromSource && other.compare(s) == 0 })
-		t.steps = t.steps[:at+len(rest)]
+		from, to := t.stageOf(s)
+		kept := slices.DeleteFunc(t.steps[from:to], func(other step) bool { return other.fromSource })
+		t.steps = slices.Delete(t.steps, from+len(kept), to)
 	}
 	if ev.Call >= t.Event().Call {
 		t.Try = max(t.Try, s.try)
@@ -143,10 +144,7 @@ func stepOf(ev *Event) step {
 
 // insertStep puts a step where it belongs among the others, unless it repeats the one before it.
 func (t *Task) insertStep(s step) {
-	at := len(t.steps)
-	for at > 0 && t.steps[at-1].compare(s) > 0 {
-		at--
-	}
+	_, at := t.stageOf(s)
 	if before := lastOf(t.steps[:at]); before != nil {
 		if before.isRepeatedBy(s) {
 			return
@@ -157,6 +155,13 @@ func (t *Task) insertStep(s step) {
 		}
 	}
 	t.steps = slices.Insert(t.steps, at, s)
+}
+
+// stageOf returns the range of the steps that are at the same stage of the same attempt as s.
+func (t *Task) stageOf(s step) (from, to int) {
+	from, _ = slices.BinarySearchFunc(t.steps, s, step.compare)
+	to = sort.Search(len(t.steps), func(i int) bool { return t.steps[i].compare(s) > 0 })
+	return from, to
 }
 
 func (s step) compare(other step) int {
@@ -247,6 +252,11 @@ func (t *Task) Attempts() []Attempt {
 	}
 	return attempts
 }
+
+// ForgetAttempts frees the memory of the attempts so far. The task's State and Try stay.
+//
+// Programs do not need it: it is for the web handler's streams, which can stay open for weeks.
+func (t *Task) ForgetAttempts() { t.steps = nil }
 
 // Ran returns how long the code of an attempt that has ended ran, or 0 if that is unknown.
 func (a Attempt) Ran() (ran time.Duration) {

@@ -25,6 +25,7 @@ type Feed struct {
 
 	named    notifier.Workflow        // the tasks of the newest run that have a name
 	lastTold map[*notifier.Task]*told // for each of them, the call of the reader's last event, unless that was a repetition
+	rounds   map[string]int64         // by their names, the highest Event.Round
 }
 
 // told is what the reader was told about a run or an activity call.
@@ -50,6 +51,7 @@ func (f *Feed) Add(ev notifier.Event) []notifier.Event {
 	if f.subjects == nil {
 		f.subjects = make(map[string]*told)
 		f.lastTold = make(map[*notifier.Task]*told)
+		f.rounds = make(map[string]int64)
 	}
 	isOfStatus := ev.Kind == notifier.KindStatus || ev.Kind == notifier.KindProgress && ev.Call > 0
 	switch {
@@ -104,6 +106,7 @@ func (f *Feed) beginRun(runID string) {
 		})
 		f.named = notifier.Workflow{}
 		clear(f.lastTold)
+		clear(f.rounds)
 	}
 	f.runID, f.end = runID, nil
 }
@@ -122,6 +125,8 @@ func (f *Feed) record(ev notifier.Event) (subject *told, isLate bool) {
 	}
 	if ev.Call > 0 && ev.TaskID != ev.ActivityType {
 		subject.task, _ = f.named.Apply(ev)
+		subject.task.ForgetAttempts()
+		f.rounds[ev.TaskID] = max(f.rounds[ev.TaskID], ev.Round)
 	}
 	if isKnown && precedes(ev, subject.state) {
 		return subject, true
@@ -184,7 +189,7 @@ func (f *Feed) endOf(last notifier.Event) notifier.Event {
 	end := notifier.Event{
 		Kind: notifier.KindStatus, WorkflowID: last.WorkflowID, RunID: last.RunID, TaskID: last.TaskID, Call: last.Call,
 		ActivityID: last.ActivityID, ActivityType: last.ActivityType, Status: last.Status, Reason: last.Reason, Previous: last.Status,
-		Final: true, EarlierRun: f.isEarlier(&last), Time: f.end.Time,
+		Round: f.rounds[last.TaskID], Final: true, EarlierRun: f.isEarlier(&last), Time: f.end.Time,
 	}
 	switch {
 	case last.Status.Terminal():

@@ -120,3 +120,30 @@ func TestReaders_of_the_log_and_of_a_snapshot_agree_on_a_named_task(t *testing.T
 		}
 	}
 }
+
+func TestFeed_keeps_no_past_attempts(t *testing.T) {
+	t.Parallel()
+	var feed Feed
+	for attempt := range int32(100) {
+		feed.Add(notifier.Event{Kind: notifier.KindStatus, RunID: "r", TaskID: "sync", Call: 1, Attempt: attempt + 1, Status: notifier.StatusFailed})
+	}
+	if kept := len(feed.named.Tasks[0].Attempts()); kept > 0 {
+		t.Errorf("the feed keeps %d attempts; want none", kept)
+	}
+}
+
+func TestFeed_ends_a_failing_call_so_that_a_Workflow_shows_its_failure(t *testing.T) {
+	t.Parallel()
+	feed, shown := Feed{KeepsAll: true}, notifier.Workflow{}
+	for _, ev := range parseEvents("1 mail PENDING round1 1, 1 mail FAILED 1, 1 mail SUCCESS final round1 2, 1 - FAILED final") {
+		for _, told := range feed.Add(ev) {
+			if told.Call == 1 && told.Final && told.Round != 1 {
+				t.Errorf("got the end %+v; want it in round 1", told)
+			}
+			shown.Apply(told)
+		}
+	}
+	if got := shown.Tasks[0].Status; got != notifier.StatusFailed {
+		t.Errorf("got %s; want FAILED", got)
+	}
+}

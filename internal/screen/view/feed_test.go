@@ -23,7 +23,7 @@ func parseEvents(list string) (events []notifier.Event) {
 		for _, flag := range words[3:] {
 			ev.Final = ev.Final || flag == "final"
 			ev.EarlierRun = ev.EarlierRun || flag == "earlier"
-			if flag == "overlaps" {
+			if flag == "round1" {
 				ev.Round = 1
 			}
 			if call, err := strconv.ParseInt(flag, 10, 64); err == nil {
@@ -78,20 +78,20 @@ func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 			want:   "fetch RUNNING, - RUNNING",
 		},
 		"overlapping calls": {
-			events: "1 mail FAILED final overlaps 1, 1 mail RUNNING 2, 1 - SUCCESS final",
+			events: "1 mail FAILED final round1 1, 1 mail RUNNING 2, 1 - SUCCESS final",
 			want:   "mail FAILED!, mail RUNNING, mail FAILED!, mail CANCELED!, mail FAILED!, - SUCCESS!",
 		},
 		"an overlapping call that succeeds before the end, without a result": {
-			events: "1 mail FAILED final overlaps 1, 1 mail SUCCESS 2, 1 - FAILED final",
+			events: "1 mail FAILED final round1 1, 1 mail SUCCESS 2, 1 - FAILED final",
 			want:   "mail FAILED!, mail SUCCESS, mail FAILED!, mail SUCCESS!, mail FAILED!, - FAILED!",
 		},
 		"an overlapping call that succeeds after the end": {
-			events: "1 mail FAILED final overlaps 1, 1 - FAILED final, 1 mail SUCCESS 2",
+			events: "1 mail FAILED final round1 1, 1 - FAILED final, 1 mail SUCCESS 2",
 			want:   "mail FAILED!, - FAILED!, mail SUCCESS!, mail FAILED!",
 		},
 		"overlapping calls, for a reader that wants all events": {
 			keepsAll: true,
-			events:   "1 mail FAILED final overlaps 1, 1 mail SUCCESS final overlaps 2, 1 - FAILED final",
+			events:   "1 mail FAILED final round1 1, 1 mail SUCCESS final round1 2, 1 - FAILED final",
 			want:     "mail FAILED!, mail SUCCESS!, mail FAILED!, - FAILED!",
 		},
 		"a reader that wants all events": {
