@@ -196,8 +196,8 @@ func (s *State) applyProgress(ev *Event) {
 	}
 	ofEarlierCall := ev.Call < s.event.Call
 	ofEarlierAttempt := ev.Attempt > 0 && ev.Attempt < s.attempt
-	hasFailed := s.Status.Terminal() && s.Status != StatusSuccess
-	if !ofEarlierCall && !ofEarlierAttempt && !hasFailed {
+	ofSuccessfulCall := s.Status == StatusSuccess && ev.Call > 0
+	if !ofEarlierCall && !ofEarlierAttempt && (!s.Status.Terminal() || ofSuccessfulCall) {
 		s.Progress = progressOf(ev.Data)
 	}
 }
