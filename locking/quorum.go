@@ -83,11 +83,21 @@ func untilSilent(masters []*master) (longest time.Duration) {
 func (q *quorum) each(ctx context.Context, request func(ctx context.Context, i int)) {
 	for i := range q.masters {
 		q.tasks.Go(func() {
+			growStack(0)
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), opTimeout)
 			defer cancel()
 			request(ctx, i)
 		})
 	}
+}
+
+// growStack gives a new goroutine the stack that a request to Redis needs, while there is nothing to copy. Otherwise the
+// stack doubles several times deep inside go-redis, which takes a quarter of the request's processor time.
+//
+//go:noinline
+func growStack(index int) byte {
+	var frame [10 << 10]byte
+	return frame[index] // the variable index keeps the compiler from removing the array
 }
 
 // visitor does something on one server of master i.
