@@ -76,9 +76,7 @@ func TestCounters_distinguish_rejected_commands_from_unknown_outcomes(t *testing
 	if _, err := c.Incr(t.Context(), "a", 1); !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("rejected: got %v; want only ErrUnavailable", err)
 	}
-	server.SetError("")
-	offline := newCounters(t, newClient(t, server))
-	server.Close()
+	offline := newCounters(t, newClientAt(t, unusedAddress(t))) // a concurrent fork can keep a closed server's port open
 	if _, err := offline.Incr(t.Context(), "a", 1); !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
 		t.Errorf("no connection: got %v; want only ErrUnavailable", err)
 	}
