@@ -29,8 +29,9 @@ type Lease struct {
 	id         string
 	ttl        time.Duration
 	renewEvery time.Duration
-	acquired   instant // when the request was sent
-	end        instant // see WithDeadline
+	acquired   instant   // when the request was sent
+	end        instant   // see WithDeadline
+	waitEnd    time.Time // when Acquire would have given up
 	telemetry  *telemetry.Telemetry
 
 	ctx    context.Context // returned by Context

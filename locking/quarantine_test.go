@@ -1,6 +1,7 @@
 package locking
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,6 +39,28 @@ func TestDefault_wait_outlasts_a_quarantine(t *testing.T) {
 			})
 		})
 	}
+}
+
+// All waiters start when a quarantine ends, so they are likely to meet at their next resource.
+func TestAcquireAll_has_the_default_wait_left_after_a_quarantine(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fake := newFake()
+		fake.quarantine = 3 * DefaultWait
+		results := make(chan error)
+		for _, own := range []string{"a", "b"} {
+			m := fake.manager(t, Options{})
+			go func() {
+				leases, err := AcquireAll(t.Context(), m, []string{own, "shared"})
+				time.Sleep(DefaultWait / 2)
+				for _, lease := range leases {
+					err = errors.Join(err, lease.Release(t.Context()))
+				}
+				results <- err
+			}()
+		}
+		must(t, errors.Join(<-results, <-results))
+	})
 }
 
 // A Redis that starts with an append-only file for the first time is empty.
