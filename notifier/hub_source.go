@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -10,8 +11,9 @@ import (
 
 // hubInternals is what other packages of this module get from a Hub.
 type hubInternals struct {
-	Log     *slog.Logger
-	Sources *sources
+	Log       *slog.Logger
+	Sources   *sources
+	AllEvents func(ctx context.Context, workflowID string) ([]Event, error)
 }
 
 type hubPart = private.Part[hubInternals]

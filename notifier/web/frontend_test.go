@@ -60,9 +60,8 @@ func TestStream_that_resumes_repeats_a_failed_read_of_its_past(t *testing.T) {
 		fails func(read int64) bool
 		want  []string
 	}{
-		"the states fail once": {func(read int64) bool { return read == 1 }, []string{"charge CANCELED", " SUCCESS"}},
-		"the log fails once":   {func(read int64) bool { return read == 2 }, []string{"charge CANCELED", " SUCCESS"}},
-		"all reads fail":       {func(int64) bool { return true }, []string{" SUCCESS"}},
+		"one read fails": {func(read int64) bool { return read == 1 }, []string{"charge CANCELED", " SUCCESS"}},
+		"all reads fail": {func(int64) bool { return true }, []string{" SUCCESS"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

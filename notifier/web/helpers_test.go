@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -34,11 +35,16 @@ type fixture struct {
 
 func start(t *testing.T, options Options) *fixture {
 	t.Helper()
+	return startWithLog(t, options, 16)
+}
+
+func startWithLog(t *testing.T, options Options, logLength int) *fixture {
+	t.Helper()
 	server := mini.Start(t)
 	client := redis.NewClient(&redis.Options{Addr: server.Addr(), ContextTimeoutEnabled: true, MaxRetries: -1})
 	t.Cleanup(func() { _ = client.Close() })
 	logger := slog.New(slog.DiscardHandler)
-	publisher, err := notifier.NewPublisher(client, notifier.PublisherOptions{Logger: logger, Registerer: prometheus.NewRegistry(), LogLength: 16})
+	publisher, err := notifier.NewPublisher(client, notifier.PublisherOptions{Logger: logger, Registerer: prometheus.NewRegistry(), LogLength: logLength})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,11 +73,11 @@ func start(t *testing.T, options Options) *fixture {
 	}
 }
 
-// publish publishes events of the run "r" of a workflow.
+// publish publishes events of a workflow. Their run is "r" unless they name another.
 func (f *fixture) publish(workflow string, events ...notifier.Event) {
 	f.t.Helper()
 	for _, ev := range events {
-		ev.WorkflowID, ev.RunID = workflow, "r"
+		ev.WorkflowID, ev.RunID = workflow, cmp.Or(ev.RunID, "r")
 		if err := f.publisher.Publish(ev); err != nil {
 			f.t.Fatal(err)
 		}

@@ -23,17 +23,18 @@ type Feed struct {
 	subjects map[string]*told // by Event.TaskKey: the run and its calls, and the open calls of earlier runs
 	added    int              // counts the subjects, to order them
 
-	named    notifier.Workflow        // the tasks of the newest run that have a name
+	named    notifier.Workflow        // the tasks of the newest run, one for each name
 	lastTold map[*notifier.Task]*told // for each of them, the call of the reader's last event, unless that was a repetition
 	rounds   map[string]int64         // by their names, the highest Event.Round
 }
 
 // told is what the reader was told about a run or an activity call.
 type told struct {
-	state  notifier.Event // the current status
-	isOpen bool           // the last event that the reader got is not final
-	order  int
-	task   *notifier.Task // in Feed.named; nil if the call has no task name
+	state     notifier.Event // the current status
+	isOpen    bool           // the last event that the reader got is not final
+	isAssumed bool           // the reader may have an older state; see ResumeAfterGap
+	order     int
+	task      *notifier.Task // in Feed.named; nil without a call number
 }
 
 // Resume records the events that the reader has got from an earlier stream.
@@ -46,13 +47,31 @@ func (f *Feed) Resume(past []notifier.Event) {
 	}
 }
 
-// Add takes the next event, and returns the events for the reader. Those that it adds have no ID.
-func (f *Feed) Add(ev notifier.Event) []notifier.Event {
+// ResumeAfterGap is like Resume, but for a reader that may or may not have got the events. So it may show any of their
+// tasks as open.
+func (f *Feed) ResumeAfterGap(events []notifier.Event) {
+	f.prepare()
+	for _, ev := range events {
+		if ev.Kind != notifier.KindStatus || ev.OfWorkflow() {
+			continue
+		}
+		if subject, isKnown := f.subjectOf(ev); !isKnown || !precedes(ev, subject.state) {
+			subject.state, subject.isOpen, subject.isAssumed = ev, true, true
+		}
+	}
+}
+
+func (f *Feed) prepare() {
 	if f.subjects == nil {
 		f.subjects = make(map[string]*told)
 		f.lastTold = make(map[*notifier.Task]*told)
 		f.rounds = make(map[string]int64)
 	}
+}
+
+// Add takes the next event, and returns the events for the reader. Those that it adds have no ID.
+func (f *Feed) Add(ev notifier.Event) []notifier.Event {
+	f.prepare()
 	isOfStatus := ev.Kind == notifier.KindStatus || ev.Kind == notifier.KindProgress && ev.Call > 0
 	switch {
 	case ev.EarlierRun:
@@ -91,7 +110,7 @@ func (f *Feed) addOfEarlierRun(ev notifier.Event) []notifier.Event {
 	if endsOpenTask {
 		delete(f.subjects, ev.TaskKey())
 	}
-	if f.KeepsAll || endsOpenTask && !f.namesOfRun()[ev.TaskID] {
+	if f.KeepsAll || endsOpenTask && (ev.RunID == f.runID || !f.namesOfRun()[ev.TaskID]) {
 		return []notifier.Event{ev}
 	}
 	return nil
@@ -117,22 +136,32 @@ func (f *Feed) record(ev notifier.Event) (subject *told, isLate bool) {
 		ev.Status = notifier.StatusRunning
 	}
 	ev.Data = nil
-	subject, isKnown := f.subjects[ev.TaskKey()]
+	subject, isKnown := f.subjectOf(ev)
+	if ev.Call > 0 {
+		byName := ev
+		if ev.TaskID == ev.ActivityType { // a Workflow would keep such calls apart
+			byName.ActivityType = ""
+		}
+		subject.task, _ = f.named.Apply(byName)
+		subject.task.ForgetAttempts()
+		f.rounds[ev.TaskID] = max(f.rounds[ev.TaskID], ev.Round)
+	}
+	if isKnown && !subject.isAssumed && precedes(ev, subject.state) {
+		return subject, true
+	}
+	subject.state, subject.isAssumed = ev, false
+	return subject, false
+}
+
+// subjectOf returns the subject of an event, and adds it if it is new.
+func (f *Feed) subjectOf(ev notifier.Event) (subject *told, isKnown bool) {
+	subject, isKnown = f.subjects[ev.TaskKey()]
 	if !isKnown {
 		f.added++
 		subject = &told{order: f.added}
 		f.subjects[ev.TaskKey()] = subject
 	}
-	if ev.Call > 0 && ev.TaskID != ev.ActivityType {
-		subject.task, _ = f.named.Apply(ev)
-		subject.task.ForgetAttempts()
-		f.rounds[ev.TaskID] = max(f.rounds[ev.TaskID], ev.Round)
-	}
-	if isKnown && precedes(ev, subject.state) {
-		return subject, true
-	}
-	subject.state = ev
-	return subject, false
+	return subject, isKnown
 }
 
 // precedes reports whether an event is older than a state. The tasks of a program's own events have no call number, and
@@ -144,7 +173,7 @@ func precedes(ev, state notifier.Event) bool {
 	return ev.Status == notifier.StatusPending && ev.Attempt == 0 && state.Status != notifier.StatusPending && !state.Final
 }
 
-// repeat returns the state of a named task if an event of another of its calls has replaced it for the reader.
+// repeat returns the state of a task if an event of another of its calls has replaced it for the reader.
 func (f *Feed) repeat(task *notifier.Task) []notifier.Event {
 	last := f.lastTold[task]
 	if task == nil || last == nil || f.KeepsAll && f.end == nil {
@@ -159,6 +188,7 @@ func (f *Feed) repeat(task *notifier.Task) []notifier.Event {
 	}
 	delete(f.lastTold, task)
 	state.ID, state.Snapshot = 0, true
+	state.ActivityType = cmp.Or(state.ActivityType, state.TaskID) // see record
 	return []notifier.Event{state}
 }
 

@@ -38,8 +38,8 @@ func parseEvents(list string) (events []notifier.Event) {
 func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		keepsAll           bool
-		past, events, want string
+		keepsAll                      bool
+		past, maybePast, events, want string
 	}{
 		"open tasks": {
 			events: "1 fetch RUNNING, 1 store FAILED, 1 mail SUCCESS final, 1 - FAILED final",
@@ -51,6 +51,16 @@ func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 		"a stream that resumes":           {past: "1 fetch RUNNING", events: "1 - FAILED final", want: "fetch CANCELED!, - FAILED!"},
 		"it resumes in an earlier run":    {past: "1 fetch RUNNING earlier", events: "2 - SUCCESS final", want: "fetch UNKNOWN!, - SUCCESS!"},
 		"it resumes after an earlier run": {past: "1 fetch RUNNING earlier, 2 - RUNNING", events: "2 - SUCCESS final", want: "- SUCCESS!"},
+		"it resumes in an earlier run, in the second call of a task": {
+			past:   "1 fetch SUCCESS final earlier 1, 1 fetch RUNNING earlier 2",
+			events: "1 fetch SUCCESS final earlier 2, 2 - SUCCESS final",
+			want:   "fetch SUCCESS!, - SUCCESS!",
+		},
+		"it resumes after a gap": {
+			maybePast: "1 store SUCCESS final, 1 store RUNNING, 2 - RUNNING, 2 fetch RUNNING, 2 fetch SUCCESS final",
+			events:    "2 fetch RUNNING, 2 fetch SUCCESS final, 2 fetch RUNNING, 2 - SUCCESS final",
+			want:      "fetch RUNNING, fetch SUCCESS!, store SUCCESS!, - SUCCESS!",
+		},
 		"events after the end": {
 			events: "1 - FAILED final, 1 fetch RUNNING, 1 fetch progress, 1 - RUNNING, 1 fetch SUCCESS final, 2 fetch RUNNING",
 			want:   "- FAILED!, fetch CANCELED!, fetch SUCCESS!, fetch RUNNING",
@@ -103,6 +113,9 @@ func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 		feed := Feed{KeepsAll: test.keepsAll}
 		if test.past != "" {
 			feed.Resume(parseEvents(test.past))
+		}
+		if test.maybePast != "" {
+			feed.ResumeAfterGap(parseEvents(test.maybePast))
 		}
 		var got []string
 		for _, in := range parseEvents(test.events) {
