@@ -217,7 +217,7 @@ func TestProgressIsPublishedForItsTask(t *testing.T) {
 	t.Error("got no progress event of the task")
 }
 
-func TestCallsOfANamedTaskPublishTheirRounds(t *testing.T) {
+func TestCallsOfATaskPublishTheirRounds(t *testing.T) {
 	t.Parallel()
 	env := testsuite.NewWorkflowEnvironment(t, testsuite.Options{})
 	env.RegisterActivityWithOptions(func(context.Context) error { return nil }, activity.RegisterOptions{Name: "step"})
@@ -243,7 +243,7 @@ func TestCallsOfANamedTaskPublishTheirRounds(t *testing.T) {
 			rounds[ev.Call], ends[ev.Round] = ev.Round, max(ends[ev.Round], ev.RoundEnd)
 		}
 	}
-	if rounds != [7]int64{1: 1, 2: 1, 3: 3, 4: 4, 5: 4} || ends != [7]int64{1: 2, 3: 3, 4: 5} {
-		t.Errorf("got the rounds %v and the ends %v; want the calls 1 to 2, 3, and 4 to 5", rounds, ends)
+	if rounds != [7]int64{1: 1, 2: 1, 3: 3, 4: 4, 5: 4, 6: 6} || ends != [7]int64{1: 2, 3: 3, 4: 5, 6: 6} {
+		t.Errorf("got the rounds %v and the ends %v; want the calls 1 to 2, 3, 4 to 5, and 6", rounds, ends)
 	}
 }

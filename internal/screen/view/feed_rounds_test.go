@@ -147,3 +147,17 @@ func TestFeed_ends_a_failing_call_so_that_a_Workflow_shows_its_failure(t *testin
 		t.Errorf("got %s; want FAILED", got)
 	}
 }
+
+func TestFeed_joins_overlapping_calls_that_have_the_default_name(t *testing.T) {
+	t.Parallel()
+	var feed Feed
+	var last notifier.Event
+	for _, ev := range parseEvents("1 Mail FAILED final round1 1, 1 Mail SUCCESS final round1 2") {
+		ev.ActivityType = ev.TaskID
+		told := feed.Add(ev)
+		last = told[len(told)-1]
+	}
+	if last.Status != notifier.StatusFailed || last.Call != 1 || last.ActivityType != "Mail" {
+		t.Errorf("got %+v last; want the failure of the first call", last)
+	}
+}
