@@ -165,7 +165,7 @@ func TestPage_shows_the_bottleneck_its_queue_and_its_users(t *testing.T) {
 	page.waitForText(`.open [data-key="Waiting"]`, "reindex\n35\n")
 	page.click(".command button")
 	page.waitForText(".command button", "Copied")
-	page.waitUntil(`String(getSelection()) === 'temporal-redis limits set anthropic N --for 30m'`)
+	page.waitUntil(`String(getSelection()) === 'temporal-redis limits set anthropic N --for 30m --temporal-namespace default'`)
 	page.click(`[data-key="limit:smtp"] .summary`)
 	page.waitForText(`.open [data-key="Held by"]`, "<b>mailing</b>\n2\n")
 	page.click(`[data-key="lock:customer/acme"] .summary`)

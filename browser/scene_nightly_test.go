@@ -28,6 +28,8 @@ type scene struct {
 
 func newScene(t *testing.T) *scene {
 	t.Helper()
+	_, err := buildCommand() // now, because the ages on the page would otherwise include the time of the build
+	must(t, err)
 	redis := redistest.Start(t)
 	publisher, err := notifier.NewPublisher(redis.Client(t), notifier.PublisherOptions{
 		Namespace: keys.NamespaceFor("default"), Buffer: 1 << 20, Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),

@@ -4,10 +4,12 @@ package browser
 
 import (
 	"bufio"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -20,18 +22,21 @@ type serve struct {
 	url     string
 }
 
-func startServe(t *testing.T, args ...string) *serve {
-	t.Helper()
-	program, err := filepath.Abs("../.build/browser/temporal-redis") // one for all tests, so that it is linked once
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &serve{t: t, program: program, args: args}
-	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", s.program, "./cmd/temporal-redis")
+// buildCommand returns the path of temporal-redis.
+var buildCommand = sync.OnceValues(func() (string, error) {
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", ".build/browser/", "./cmd/temporal-redis")
 	build.Dir = ".."
 	if output, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, output)
+		return "", fmt.Errorf("%w\n%s", err, output)
 	}
+	return filepath.Abs("../.build/browser/temporal-redis")
+})
+
+func startServe(t *testing.T, args ...string) *serve {
+	t.Helper()
+	program, err := buildCommand()
+	must(t, err)
+	s := &serve{t: t, program: program, args: args}
 	s.start("127.0.0.1:0")
 	t.Cleanup(s.stop)
 	return s
