@@ -16,7 +16,7 @@ type calls struct {
 	open       map[int64]State // those without a result, by Event.Call
 	ended      map[int64]bool  // the others, whose late events are ignored
 	unfinished []int64         // the open ones that have not succeeded, sorted
-	failed     State           // the last one that has failed for good; zero if none has
+	failed     *State          // the last one that has failed for good, or nil
 }
 
 // apply records an event. last is the state of the last call before that event.
@@ -55,8 +55,8 @@ func (c *calls) keep(state State) {
 		c.unfinished = slices.Insert(c.unfinished, at, call)
 	}
 	hasRound := state.Event().Round > 0 // a worker of 1.0 states none, so the next call may be a retry
-	if hasFailed(state) && hasRound && call > c.failed.Event().Call {
-		c.failed = state
+	if hasFailed(state) && hasRound && (c.failed == nil || call > c.failed.Event().Call) {
+		c.failed = new(state)
 	}
 }
 
@@ -69,10 +69,11 @@ func (c *calls) shown(last State) State {
 	if last.Event().Call > c.roundEnd {
 		first = max(first, c.roundEnd+1)
 	}
-	if c.failed.Event().Call >= first {
-		return c.failed
+	if c.failed != nil && c.failed.Event().Call >= first {
+		return *c.failed
 	}
-	if at, _ := slices.BinarySearch(c.unfinished, first); last.Done() && at < len(c.unfinished) {
+	isIdle := last.Done() || last.Status == StatusPending
+	if at, _ := slices.BinarySearch(c.unfinished, first); isIdle && at < len(c.unfinished) {
 		return c.open[c.unfinished[at]]
 	}
 	return last

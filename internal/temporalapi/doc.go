@@ -13,7 +13,7 @@
 //	payloads       large payloads in Redis instead of history
 //	queuelimit     limits of task queues: a worker takes a permit before it polls
 //	refsearch      finds the references to configs in arguments and results
-//	rounds         which calls of a named task overlap
+//	rounds         which calls of a task overlap
 //	routing        requests about workflows and task queues whose names are not ASCII
 //	sdkside        the way past a program's own interceptors, to the SDK
 //	slotinfo       the arguments with which our slot suppliers call the ones that they wrap

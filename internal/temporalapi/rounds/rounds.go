@@ -1,4 +1,4 @@
-// Package rounds groups the activity calls of a named task into rounds, for Round and RoundEnd of notifier.Event. A call
+// Package rounds groups the activity calls of a task into rounds, for Round and RoundEnd of notifier.Event. A call
 // joins the task's last round if a call of that round is open, and otherwise begins a new one.
 //
 // Workflow code calls the package, so the rules for replay of package workflowrun apply here too.
