@@ -13,7 +13,7 @@ import (
 type hubInternals struct {
 	Log       *slog.Logger
 	Sources   *sources
-	AllEvents func(ctx context.Context, workflowID string) ([]Event, error)
+	AllEvents func(ctx context.Context, workflowID string, lastID int64) (events []Event, shownRun string, err error)
 }
 
 type hubPart = private.Part[hubInternals]

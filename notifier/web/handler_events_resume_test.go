@@ -99,6 +99,40 @@ func TestStream_that_resumes_ends_an_open_task_however_much_it_has_missed(t *tes
 	}
 }
 
+func TestStream_that_resumes_ends_a_task_whose_start_has_left_the_log(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{})
+	f.publish("w", running, charge(1, notifier.StatusRunning))
+	f.publish("w", append(otherTasks(30), task("last", notifier.StatusRunning))...)
+	events, disconnect := f.follow(streamRequest{workflow: "w"})
+	var last received
+	for last.text != "last RUNNING" {
+		last = <-events
+	}
+	disconnect()
+	f.publish("w", slices.Concat([]notifier.Event{charge(0, notifier.StatusSuccess)}, inRun("next", running, success))...)
+
+	events, _ = f.follow(streamRequest{workflow: "w", lastEventID: last.id})
+	if got := untilEnd(t, events, "charge"); !slices.Equal(got, []string{"charge SUCCESS"}) {
+		t.Errorf("got %q; want the result", got)
+	}
+}
+
+func TestStream_that_resumes_after_a_gap_leaves_out_runs_that_its_client_never_saw(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{})
+	f.publish("w", append(inRun("old", running, charge(0, notifier.StatusFailed)), running)...)
+	events, disconnect := f.follow(streamRequest{workflow: "w"})
+	last := expect(t, events, " RUNNING")
+	disconnect()
+	f.publish("w", append(otherTasks(30), success)...)
+
+	events, _ = f.follow(streamRequest{workflow: "w", lastEventID: last})
+	if got := untilEnd(t, events, "charge"); len(got) > 0 {
+		t.Errorf("got %q; want nothing of the old run", got)
+	}
+}
+
 func TestStream_has_all_tasks_that_outlive_their_workflow(t *testing.T) {
 	t.Parallel()
 	const logLength = 64

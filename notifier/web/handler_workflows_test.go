@@ -74,12 +74,12 @@ func TestWorkflows_asks_the_status_source_about_quiet_workflows(t *testing.T) {
 	}
 }
 
-func TestWorkflow_lists_the_state_of_a_named_task_after_its_other_calls(t *testing.T) {
+func TestWorkflow_lists_the_state_of_a_task_after_its_other_calls(t *testing.T) {
 	t.Parallel()
 	f := start(t, Options{})
 	f.publish("w", running,
-		notifier.Event{TaskID: "sync", Call: 1, Round: 1, Status: notifier.StatusFailed, Final: true},
-		notifier.Event{TaskID: "sync", Call: 2, Attempt: 1, Status: notifier.StatusRunning})
+		notifier.Event{TaskID: "Sync", ActivityType: "Sync", Call: 1, Round: 1, Status: notifier.StatusFailed, Final: true},
+		notifier.Event{TaskID: "Sync", ActivityType: "Sync", Call: 2, Attempt: 1, Status: notifier.StatusRunning})
 	for _, ofWorkflow := range []notifier.Event{running, success} {
 		f.publish("w", ofWorkflow)
 		var state workflowState

@@ -32,7 +32,7 @@ type Feed struct {
 type told struct {
 	state     notifier.Event // the current status
 	isOpen    bool           // the last event that the reader got is not final
-	isAssumed bool           // the reader may have an older state; see ResumeAfterGap
+	isAssumed bool           // the reader may have an older state; see AssumeOpen
 	order     int
 	task      *notifier.Task // in Feed.named; nil without a call number
 }
@@ -47,15 +47,14 @@ func (f *Feed) Resume(past []notifier.Event) {
 	}
 }
 
-// ResumeAfterGap is like Resume, but for a reader that may or may not have got the events. So it may show any of their
-// tasks as open.
-func (f *Feed) ResumeAfterGap(events []notifier.Event) {
+// AssumeOpen follows Resume. It records that the reader may also show the other tasks of these events, in any earlier state.
+func (f *Feed) AssumeOpen(events []notifier.Event) {
 	f.prepare()
 	for _, ev := range events {
 		if ev.Kind != notifier.KindStatus || ev.OfWorkflow() {
 			continue
 		}
-		if subject, isKnown := f.subjectOf(ev); !isKnown || !precedes(ev, subject.state) {
+		if subject, isKnown := f.subjectOf(ev); !isKnown || subject.isAssumed && !precedes(ev, subject.state) {
 			subject.state, subject.isOpen, subject.isAssumed = ev, true, true
 		}
 	}
@@ -110,7 +109,7 @@ func (f *Feed) addOfEarlierRun(ev notifier.Event) []notifier.Event {
 	if endsOpenTask {
 		delete(f.subjects, ev.TaskKey())
 	}
-	if f.KeepsAll || endsOpenTask && (ev.RunID == f.runID || !f.namesOfRun()[ev.TaskID]) {
+	if f.KeepsAll || endsOpenTask && !f.isReplaced(&ev) {
 		return []notifier.Event{ev}
 	}
 	return nil
@@ -119,9 +118,8 @@ func (f *Feed) addOfEarlierRun(ev notifier.Event) []notifier.Event {
 // beginRun forgets the earlier runs, except for the open tasks that the reader still shows.
 func (f *Feed) beginRun(runID string) {
 	if f.runID != "" || f.end != nil {
-		replaced := f.namesOfRun()
 		maps.DeleteFunc(f.subjects, func(_ string, subject *told) bool {
-			return !subject.isOpen || subject.state.OfWorkflow() || f.isEarlier(&subject.state) && replaced[subject.state.TaskID]
+			return !subject.isOpen || subject.state.OfWorkflow() || f.isReplaced(&subject.state)
 		})
 		f.named = notifier.Workflow{}
 		clear(f.lastTold)
@@ -144,8 +142,8 @@ func (f *Feed) record(ev notifier.Event) (subject *told, isLate bool) {
 		}
 		subject.task, _ = f.named.Apply(byName)
 		subject.task.ForgetAttempts()
-		f.rounds[ev.TaskID] = max(f.rounds[ev.TaskID], ev.Round)
 	}
+	f.rounds[ev.TaskID] = max(f.rounds[ev.TaskID], ev.Round)
 	if isKnown && !subject.isAssumed && precedes(ev, subject.state) {
 		return subject, true
 	}
@@ -194,10 +192,12 @@ func (f *Feed) repeat(task *notifier.Task) []notifier.Event {
 
 // closeAll returns a final status for each task that the reader shows as open, in the order in which they appeared.
 func (f *Feed) closeAll() (ends []notifier.Event) {
-	replaced := f.namesOfRun()
 	for _, subject := range slices.SortedFunc(maps.Values(f.subjects), func(a, b *told) int { return cmp.Compare(a.order, b.order) }) {
-		if !subject.isOpen || subject.state.OfWorkflow() || f.isEarlier(&subject.state) && replaced[subject.state.TaskID] {
+		if !subject.isOpen || subject.state.OfWorkflow() || f.isReplaced(&subject.state) {
 			continue
+		}
+		if subject.isAssumed && !f.isEarlier(&subject.state) {
+			f.record(subject.state) // so that it does not hide another call of its task
 		}
 		ends = append(ends, f.close(subject))
 	}
@@ -235,13 +235,8 @@ func (f *Feed) isEarlier(state *notifier.Event) bool {
 	return state.RunID != "" && state.RunID != f.runID
 }
 
-// namesOfRun returns the task names of the newest run. For the reader, they replace those of earlier runs.
-func (f *Feed) namesOfRun() map[string]bool {
-	names := make(map[string]bool)
-	for _, subject := range f.subjects {
-		if !f.isEarlier(&subject.state) {
-			names[subject.state.TaskID] = true
-		}
-	}
-	return names
+// isReplaced reports whether a task is of an earlier run, and the reader now shows one of the newest run under its name.
+func (f *Feed) isReplaced(state *notifier.Event) bool {
+	_, isInNewestRun := f.rounds[state.TaskID]
+	return isInNewestRun && f.isEarlier(state)
 }

@@ -57,9 +57,17 @@ func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 			want:   "fetch SUCCESS!, - SUCCESS!",
 		},
 		"it resumes after a gap": {
-			maybePast: "1 store SUCCESS final, 1 store RUNNING, 2 - RUNNING, 2 fetch RUNNING, 2 fetch SUCCESS final",
-			events:    "2 fetch RUNNING, 2 fetch SUCCESS final, 2 fetch RUNNING, 2 - SUCCESS final",
+			maybePast: "1 store SUCCESS final, 1 store RUNNING, 1 fetch RUNNING, 1 fetch SUCCESS final",
+			events:    "1 fetch RUNNING, 1 fetch SUCCESS final, 1 fetch RUNNING, 1 - SUCCESS final",
 			want:      "fetch RUNNING, fetch SUCCESS!, store SUCCESS!, - SUCCESS!",
+		},
+		"it resumes after a gap, and a call has outlived the workflow": {
+			maybePast: "1 mail FAILED final round1 1, 1 mail SUCCESS 2",
+			events:    "1 mail FAILED final round1 1, 1 - FAILED final",
+			want:      "mail FAILED!, mail SUCCESS!, mail FAILED!, - FAILED!",
+		},
+		"it resumes after a result": {
+			past: "1 fetch SUCCESS final", maybePast: "1 fetch SUCCESS final", events: "1 - SUCCESS final", want: "- SUCCESS!",
 		},
 		"events after the end": {
 			events: "1 - FAILED final, 1 fetch RUNNING, 1 fetch progress, 1 - RUNNING, 1 fetch SUCCESS final, 2 fetch RUNNING",
@@ -115,7 +123,7 @@ func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 			feed.Resume(parseEvents(test.past))
 		}
 		if test.maybePast != "" {
-			feed.ResumeAfterGap(parseEvents(test.maybePast))
+			feed.AssumeOpen(parseEvents(test.maybePast))
 		}
 		var got []string
 		for _, in := range parseEvents(test.events) {
