@@ -72,8 +72,7 @@ func (c *calls) shown(last State) State {
 	if c.failed != nil && c.failed.Event().Call >= first {
 		return *c.failed
 	}
-	isIdle := last.Done() || last.Status == StatusPending
-	if at, _ := slices.BinarySearch(c.unfinished, first); isIdle && at < len(c.unfinished) {
+	if at, _ := slices.BinarySearch(c.unfinished, first); last.Done() && at < len(c.unfinished) {
 		return c.open[c.unfinished[at]]
 	}
 	return last

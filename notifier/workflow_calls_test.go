@@ -29,7 +29,6 @@ func TestTask_shows_what_matters_most_of_its_calls(t *testing.T) {
 		"a further call of the round":   {[]Event{failed, in(1, 0, 2, StatusSuccess), alone(3, 1, StatusRunning)}, StatusFailed},
 		"a round whose end was lost":    {[]Event{failed, alone(2, 1, StatusRunning), in(3, 3, 3, StatusSuccess)}, StatusSuccess},
 		"an open call":                  {[]Event{alone(1, 1, StatusRunning), in(1, 0, 2, StatusSuccess)}, StatusRunning},
-		"a call in the task queue":      {[]Event{alone(1, 1, StatusRunning), in(1, 0, 2, StatusPending)}, StatusRunning},
 		"an open call, and the end":     {[]Event{alone(1, 1, StatusRunning), in(1, 0, 2, StatusSuccess), ownAt(9, StatusFailed, "")}, StatusCanceled},
 		"a call that the end canceled":  {[]Event{in(1, 0, 2, StatusSuccess), abandoned}, StatusCanceled},
 		"a late event":                  {[]Event{in(1, 0, 1, StatusSuccess), succeeded, alone(1, 1, StatusRunning)}, StatusSuccess},

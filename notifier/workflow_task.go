@@ -18,8 +18,7 @@ type Task struct {
 	Name         string
 	ActivityType string
 	// State is the state of the task's last activity call. If a call of the same round has failed for good, it is that of
-	// the last such call; see Event.Round. Without a failure, the first open call of the round replaces a last call that is
-	// done or PENDING.
+	// the last such call; see Event.Round. Without a failure, the task is not done while a call of the round is open.
 	State
 	// Try is the number of the latest attempt of the last call. It is the number that the activity's code sees, so it
 	// does not count requeues. It is 0 before the first attempt.

@@ -133,6 +133,16 @@ func TestStream_that_resumes_after_a_gap_leaves_out_runs_that_its_client_never_s
 	}
 }
 
+func TestStream_that_resumes_ends_an_open_task_after_Redis_has_lost_the_log(t *testing.T) {
+	t.Parallel()
+	f := start(t, Options{})
+	f.publish("w", slices.Concat([]notifier.Event{charge(0, notifier.StatusSuccess)}, inRun("next", running, success))...)
+	events, _ := f.follow(streamRequest{workflow: "w", lastEventID: "lost:2"})
+	if got := untilEnd(t, events, "charge"); !slices.Equal(got, []string{"charge SUCCESS"}) {
+		t.Errorf("got %q; want the result", got)
+	}
+}
+
 func TestStream_has_all_tasks_that_outlive_their_workflow(t *testing.T) {
 	t.Parallel()
 	const logLength = 64

@@ -55,6 +55,7 @@ func (f *Feed) AssumeOpen(events []notifier.Event) {
 			continue
 		}
 		if subject, isKnown := f.subjectOf(ev); !isKnown || subject.isAssumed && !precedes(ev, subject.state) {
+			ev.EarlierRun = false // the run may still be the newest for this feed
 			subject.state, subject.isOpen, subject.isAssumed = ev, true, true
 		}
 	}
@@ -181,7 +182,8 @@ func (f *Feed) repeat(task *notifier.Task) []notifier.Event {
 	if f.end != nil && !state.Final {
 		state = f.endOf(state)
 	}
-	if state.Call == last.state.Call || state.Status == last.state.Status {
+	hidesProgress := state.Status == notifier.StatusPending && !last.state.Status.Terminal() // as in a fan-out behind a limit
+	if state.Call == last.state.Call || state.Status == last.state.Status || hidesProgress {
 		return nil
 	}
 	delete(f.lastTold, task)

@@ -62,7 +62,7 @@ func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 			want:      "fetch RUNNING, fetch SUCCESS!, store SUCCESS!, - SUCCESS!",
 		},
 		"it resumes after a gap, and a call has outlived the workflow": {
-			maybePast: "1 mail FAILED final round1 1, 1 mail SUCCESS 2",
+			maybePast: "1 mail FAILED final round1 1, 1 mail SUCCESS earlier 2",
 			events:    "1 mail FAILED final round1 1, 1 - FAILED final",
 			want:      "mail FAILED!, mail SUCCESS!, mail FAILED!, - FAILED!",
 		},
@@ -94,6 +94,10 @@ func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 		"other events of an earlier run": {
 			events: "1 fetch RUNNING, 2 - RUNNING, 1 fetch WAITING earlier, 1 other SUCCESS final earlier, 1 - FAILED final earlier",
 			want:   "fetch RUNNING, - RUNNING",
+		},
+		"a call runs while another is in the task queue": {
+			events: "1 mail PENDING round1 2, 1 mail RUNNING 1, 1 mail SUCCESS 1",
+			want:   "mail PENDING, mail RUNNING, mail SUCCESS, mail PENDING",
 		},
 		"overlapping calls": {
 			events: "1 mail FAILED final round1 1, 1 mail RUNNING 2, 1 - SUCCESS final",
