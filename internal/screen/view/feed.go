@@ -23,9 +23,16 @@ type Feed struct {
 	subjects map[string]*told // by Event.TaskKey: the run and its calls, and the open calls of earlier runs
 	added    int              // counts the subjects, to order them
 
-	named    notifier.Workflow        // the tasks of the newest run, one for each name
-	lastTold map[*notifier.Task]*told // for each of them, the call of the reader's last event, unless that was a repetition
-	rounds   map[string]int64         // by their names, the highest Event.Round
+	names  map[string]*name  // the task names of the newest run
+	joined notifier.Workflow // those of its tasks that have several calls
+}
+
+// name is what the reader was told under one task name.
+type name struct {
+	round    int64          // the highest Event.Round
+	first    *told          // its first call
+	task     *notifier.Task // in Feed.joined; nil before the second call, which saves most of a feed's memory
+	lastTold *told          // the call of the reader's last event, unless that was a repetition
 }
 
 // told is what the reader was told about a run or an activity call.
@@ -34,7 +41,7 @@ type told struct {
 	isOpen    bool           // the last event that the reader got is not final
 	isAssumed bool           // the reader may have an older state; see AssumeOpen
 	order     int
-	task      *notifier.Task // in Feed.named; nil without a call number
+	name      *name // nil until an event of it is added
 }
 
 // Resume records the events that the reader has got from an earlier stream.
@@ -64,8 +71,7 @@ func (f *Feed) AssumeOpen(events []notifier.Event) {
 func (f *Feed) prepare() {
 	if f.subjects == nil {
 		f.subjects = make(map[string]*told)
-		f.lastTold = make(map[*notifier.Task]*told)
-		f.rounds = make(map[string]int64)
+		f.names = make(map[string]*name)
 	}
 }
 
@@ -86,8 +92,7 @@ func (f *Feed) Add(ev notifier.Event) []notifier.Event {
 	if isLate && !f.KeepsAll {
 		return nil
 	}
-	subject.isOpen = !ev.Final
-	f.lastTold[subject.task] = subject
+	subject.isOpen, subject.name.lastTold = !ev.Final, subject
 
 	events := []notifier.Event{ev}
 	hasOutlivedRun := f.end != nil && !ev.OfWorkflow() && !ev.Final && ev.RunID != ""
@@ -100,7 +105,7 @@ func (f *Feed) Add(ev notifier.Event) []notifier.Event {
 	case hasOutlivedRun:
 		events[0] = f.close(subject)
 	}
-	return append(events, f.repeat(subject.task)...)
+	return append(events, f.repeat(subject.name)...)
 }
 
 // addOfEarlierRun passes on the result of a task that the reader shows as open.
@@ -122,9 +127,8 @@ func (f *Feed) beginRun(runID string) {
 		maps.DeleteFunc(f.subjects, func(_ string, subject *told) bool {
 			return !subject.isOpen || subject.state.OfWorkflow() || f.isReplaced(&subject.state)
 		})
-		f.named = notifier.Workflow{}
-		clear(f.lastTold)
-		clear(f.rounds)
+		f.joined = notifier.Workflow{}
+		clear(f.names)
 	}
 	f.runID, f.end = runID, nil
 }
@@ -136,20 +140,35 @@ func (f *Feed) record(ev notifier.Event) (subject *told, isLate bool) {
 	}
 	ev.Data = nil
 	subject, isKnown := f.subjectOf(ev)
-	if ev.Call > 0 {
-		byName := ev
-		if ev.TaskID == ev.ActivityType { // a Workflow would keep such calls apart
-			byName.ActivityType = ""
-		}
-		subject.task, _ = f.named.Apply(byName)
-		subject.task.ForgetAttempts()
+	if f.names[ev.TaskID] == nil {
+		f.names[ev.TaskID] = new(name)
 	}
-	f.rounds[ev.TaskID] = max(f.rounds[ev.TaskID], ev.Round)
+	n := f.names[ev.TaskID]
+	subject.name, n.round = n, max(n.round, ev.Round)
+	if ev.Call > 0 && ev.TaskID != "" {
+		n.first = cmp.Or(n.first, subject)
+		if n.task == nil && subject != n.first {
+			n.task = f.join(n.first.state)
+		}
+		if n.task != nil {
+			f.join(ev)
+		}
+	}
 	if isKnown && !subject.isAssumed && precedes(ev, subject.state) {
 		return subject, true
 	}
 	subject.state, subject.isAssumed = ev, false
 	return subject, false
+}
+
+// join applies an event to the task that has all calls of its name.
+func (f *Feed) join(ev notifier.Event) *notifier.Task {
+	if ev.TaskID == ev.ActivityType { // a Workflow would keep such calls apart
+		ev.ActivityType = ""
+	}
+	task, _ := f.joined.Apply(ev)
+	task.ForgetAttempts()
+	return task
 }
 
 // subjectOf returns the subject of an event, and adds it if it is new.
@@ -173,12 +192,12 @@ func precedes(ev, state notifier.Event) bool {
 }
 
 // repeat returns the state of a task if an event of another of its calls has replaced it for the reader.
-func (f *Feed) repeat(task *notifier.Task) []notifier.Event {
-	last := f.lastTold[task]
-	if task == nil || last == nil || f.KeepsAll && f.end == nil {
+func (f *Feed) repeat(n *name) []notifier.Event {
+	last := n.lastTold
+	if n.task == nil || last == nil || f.KeepsAll && f.end == nil {
 		return nil
 	}
-	state := task.Event()
+	state := n.task.Event()
 	if f.end != nil && !state.Final {
 		state = f.endOf(state)
 	}
@@ -186,9 +205,9 @@ func (f *Feed) repeat(task *notifier.Task) []notifier.Event {
 	if state.Call == last.state.Call || state.Status == last.state.Status || hidesProgress {
 		return nil
 	}
-	delete(f.lastTold, task)
+	n.lastTold = nil
 	state.ID, state.Snapshot = 0, true
-	state.ActivityType = cmp.Or(state.ActivityType, state.TaskID) // see record
+	state.ActivityType = cmp.Or(state.ActivityType, state.TaskID) // see join
 	return []notifier.Event{state}
 }
 
@@ -203,8 +222,8 @@ func (f *Feed) closeAll() (ends []notifier.Event) {
 		}
 		ends = append(ends, f.close(subject))
 	}
-	for _, task := range f.named.Tasks {
-		ends = append(ends, f.repeat(task)...)
+	for _, task := range f.joined.Tasks {
+		ends = append(ends, f.repeat(f.names[task.Name])...)
 	}
 	return ends
 }
@@ -212,7 +231,9 @@ func (f *Feed) closeAll() (ends []notifier.Event) {
 // close gives a task whose workflow has ended its final status, and returns it.
 func (f *Feed) close(subject *told) notifier.Event {
 	subject.state, subject.isOpen = f.endOf(subject.state), false
-	f.lastTold[subject.task] = subject
+	if subject.name != nil {
+		subject.name.lastTold = subject
+	}
 	return subject.state
 }
 
@@ -221,7 +242,10 @@ func (f *Feed) endOf(last notifier.Event) notifier.Event {
 	end := notifier.Event{
 		Kind: notifier.KindStatus, WorkflowID: last.WorkflowID, RunID: last.RunID, TaskID: last.TaskID, Call: last.Call,
 		ActivityID: last.ActivityID, ActivityType: last.ActivityType, Status: last.Status, Reason: last.Reason, Previous: last.Status,
-		Round: f.rounds[last.TaskID], Final: true, EarlierRun: f.isEarlier(&last), Time: f.end.Time,
+		Final: true, EarlierRun: f.isEarlier(&last), Time: f.end.Time,
+	}
+	if n := f.names[last.TaskID]; n != nil {
+		end.Round = n.round
 	}
 	switch {
 	case last.Status.Terminal():
@@ -239,6 +263,5 @@ func (f *Feed) isEarlier(state *notifier.Event) bool {
 
 // isReplaced reports whether a task is of an earlier run, and the reader now shows one of the newest run under its name.
 func (f *Feed) isReplaced(state *notifier.Event) bool {
-	_, isInNewestRun := f.rounds[state.TaskID]
-	return isInNewestRun && f.isEarlier(state)
+	return f.names[state.TaskID] != nil && f.isEarlier(state)
 }

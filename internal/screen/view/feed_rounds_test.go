@@ -125,10 +125,21 @@ func TestFeed_keeps_no_past_attempts(t *testing.T) {
 	t.Parallel()
 	var feed Feed
 	for attempt := range int32(100) {
-		feed.Add(notifier.Event{Kind: notifier.KindStatus, RunID: "r", TaskID: "sync", Call: 1, Attempt: attempt + 1, Status: notifier.StatusFailed})
+		feed.Add(notifier.Event{Kind: notifier.KindStatus, RunID: "r", TaskID: "sync", Call: int64(1 + attempt%2), Attempt: attempt + 1, Status: notifier.StatusFailed})
 	}
-	if kept := len(feed.named.Tasks[0].Attempts()); kept > 0 {
+	if kept := len(feed.joined.Tasks[0].Attempts()); kept > 0 {
 		t.Errorf("the feed keeps %d attempts; want none", kept)
+	}
+}
+
+func TestFeed_keeps_no_task_for_a_single_call(t *testing.T) {
+	t.Parallel()
+	var feed Feed
+	for _, ev := range parseEvents("1 fetch RUNNING, 1 fetch SUCCESS final, 1 store RUNNING") {
+		feed.Add(ev)
+	}
+	if kept := len(feed.joined.Tasks); kept > 0 {
+		t.Errorf("the feed keeps %d tasks; want none", kept)
 	}
 }
 
