@@ -17,6 +17,8 @@ type lineWatch struct {
 	grants   uint64 // the local queue's count of granted leases at the last check
 	endLine  func() // ends the reported wait; nil if the watch is stopped
 	endStall func() // ends the reported Redis call; nil if there is none
+
+	endQuarantine func() // see noteQuarantine; stop does not affect it
 }
 
 func watchLine(ctx context.Context, grants uint64) lineWatch {
@@ -49,5 +51,16 @@ func (w *lineWatch) stop() {
 	if !w.isStopped() {
 		w.endLine()
 		w.endLine = nil
+	}
+}
+
+// noteQuarantine reports a Redis call in progress for as long as restarted masters grant no locks.
+func (w *lineWatch) noteQuarantine(ctx context.Context, isInQuarantine bool) {
+	switch {
+	case isInQuarantine && w.endQuarantine == nil:
+		w.endQuarantine = outage.Begin(ctx)
+	case !isInQuarantine && w.endQuarantine != nil:
+		w.endQuarantine()
+		w.endQuarantine = nil
 	}
 }

@@ -2,9 +2,12 @@ package locking
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/outage"
 )
 
 func TestDefault_wait_outlasts_a_quarantine(t *testing.T) {
@@ -39,6 +42,44 @@ func TestDefault_wait_outlasts_a_quarantine(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An activity's timeouts stand still during a watched call.
+func TestWait_for_a_quarantine_is_watched_but_not_that_for_a_holder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		fake := newFake()
+		fake.quarantine = 3 * DefaultWait
+		var watches atomic.Int32
+		ctx := outage.WithWatch(t.Context(), func() func() {
+			watches.Add(1)
+			return func() { watches.Add(-1) }
+		})
+		m, leases := fake.manager(t, Options{}), make(chan *Lease, 2)
+		for range cap(leases) {
+			go func() {
+				lease, err := m.Acquire(ctx, "r")
+				if err != nil {
+					t.Error(err)
+				}
+				leases <- lease
+			}()
+		}
+
+		time.Sleep(fake.quarantine / 2)
+		synctest.Wait()
+		inQuarantine := watches.Load()
+		first := <-leases
+		time.Sleep(DefaultWait / 2)
+		synctest.Wait()
+		behindHolder := watches.Load()
+		release(t, first)
+		release(t, <-leases)
+		if inQuarantine != 2 || behindHolder != 0 || watches.Load() != 0 {
+			t.Errorf("got %d watched calls in the quarantine, %d behind a holder, and %d at the end; want 2, 0 and 0",
+				inQuarantine, behindHolder, watches.Load())
+		}
+	})
 }
 
 // All waiters start when a quarantine ends, so they are likely to meet at their next resource.
