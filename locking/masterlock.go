@@ -217,6 +217,9 @@ func (l *masterLock) release(ctx context.Context, wake bool) error {
 	defer l.mu.Unlock()
 	l.ended = true
 	if l.granted == nil && !l.mayArriveLate {
+		if l.freed { // a renewal has found that the first try succeeded
+			return nil
+		}
 		return errGone
 	}
 
