@@ -58,7 +58,7 @@ func (o *leftovers) releaseAll(first *leftover) {
 			pause = min(2*pause, retryEvery)
 			l = o.postponeFirst()
 		} else {
-			l = o.removeFirst()
+			l, pause = o.removeFirst(), firstDelay
 		}
 	}
 }
