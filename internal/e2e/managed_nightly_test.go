@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -176,6 +177,12 @@ func TestAnIdleWorkerSendsFewCommands(t *testing.T) {
 			}
 			s := newSetup(t, server.URL(), options...)
 			s.queue = queue
+			s.beforeRequests(t, func(_ context.Context, request any) error {
+				if list, ok := request.(*workflowservice.ListWorkflowExecutionsRequest); ok { // not the workflows of other tests
+					list.Query = fmt.Sprintf("TaskQueue = %q", queue)
+				}
+				return nil
+			})
 			s.serveLockThenHold(t, new(atomic.Int64))
 			admin := server.ControlClient(t)
 			<-time.After(settle)
