@@ -73,7 +73,9 @@ func race(ctx workflow.Context, refs []redisstate.Ref) (string, error) {
 		open++
 		call := interceptors.WithConfig(ctx, refs[ref])
 		call = interceptors.WithTask(call, task)
-		call = interceptors.WithPolicy(call, p)
+		if refs[ref] != (redisstate.Ref{}) { // otherwise the worker lacks the plugin, and would refuse a lock
+			call = interceptors.WithPolicy(call, p)
+		}
 		selector.AddFuture(workflow.ExecuteActivity(call, "read"), func(f workflow.Future) {
 			open--
 			if err := f.Get(ctx, nil); err != nil {
