@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest/faultproxy"
 )
@@ -37,6 +38,10 @@ func TestFollows_is_false_if_masters_may_have_forgotten_a_grant(t *testing.T) {
 				clients, proxies := s.behindProxies(t)
 				a, b := openOn(t, longLeases, clients...), openOn(t, longLeases, clients...)
 				first := acquire(t, a, "r")
+				for i := range masters { // Acquire waits only for a majority, and the next one may be another
+					onMaster := &first.lock.(*quorumLock).onMaster[i]
+					testinfra.Eventually(t, "each master has granted it", func() bool { return onMaster.vote.Load() != nil })
+				}
 				s.deleteLock(t, first)
 				wantErr(t, first.Renew(t.Context()), ErrNotHeld)
 
