@@ -37,6 +37,7 @@ func TestFollows_is_false_if_masters_may_have_forgotten_a_grant(t *testing.T) {
 				s := startMasters(t, masters)
 				clients, proxies := s.behindProxies(t)
 				a, b := openOn(t, longLeases, clients...), openOn(t, longLeases, clients...)
+				release(t, acquire(t, a, "other")) // until a knows the masters' clocks, each issues another fencing token
 				first := acquire(t, a, "r")
 				for i := range masters { // Acquire waits only for a majority, and the next one may be another
 					onMaster := &first.lock.(*quorumLock).onMaster[i]
@@ -57,8 +58,10 @@ func TestFollows_is_false_if_masters_may_have_forgotten_a_grant(t *testing.T) {
 				}
 
 				next := acquire(t, a, "r")
-				if got := next.Follows(first); got != test.want {
-					t.Errorf("got Follows %t; want %t", got, test.want)
+				if test.want { // a master that was slow to grant the first lease does not count, so all may have to respond
+					testinfra.Eventually(t, "Follows is true", func() bool { return next.Follows(first) })
+				} else if next.Follows(first) {
+					t.Error("got Follows true; want false")
 				}
 			})
 		}
