@@ -148,7 +148,9 @@ func (f *Feed) record(ev notifier.Event) (subject *told, isLate bool) {
 	if ev.Call > 0 && ev.TaskID != "" {
 		n.first = cmp.Or(n.first, subject)
 		if n.task == nil && subject != n.first {
-			n.task = f.join(n.first.state)
+			first := n.first.state
+			first.TaskID = ev.TaskID // a program's own event of that call may lack it
+			n.task = f.join(first)
 		}
 		if n.task != nil {
 			f.join(ev)

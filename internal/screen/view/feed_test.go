@@ -99,6 +99,10 @@ func TestFeed_leaves_its_reader_with_the_outcome_of_each_task(t *testing.T) {
 			events: "1 mail PENDING round1 2, 1 mail RUNNING 1, 1 mail SUCCESS 1",
 			want:   "mail PENDING, mail RUNNING, mail SUCCESS, mail PENDING",
 		},
+		"an event of a call without its name": {
+			events: "1 mail RUNNING 1, 1 - SUCCESS final 1, 1 mail SUCCESS final 2, 1 - SUCCESS final",
+			want:   "mail RUNNING, - SUCCESS!, mail SUCCESS!, - SUCCESS!",
+		},
 		"overlapping calls": {
 			events: "1 mail FAILED final round1 1, 1 mail RUNNING 2, 1 - SUCCESS final",
 			want:   "mail FAILED!, mail RUNNING, mail FAILED!, mail CANCELED!, mail FAILED!, - SUCCESS!",
