@@ -66,11 +66,11 @@ func TestWait_for_a_quarantine_is_watched_but_not_that_for_a_holder(t *testing.T
 			}()
 		}
 
-		time.Sleep(fake.quarantine / 2)
+		<-time.After(fake.quarantine / 2)
 		synctest.Wait()
 		inQuarantine := watches.Load()
 		first := <-leases
-		time.Sleep(DefaultWait / 2)
+		<-time.After(DefaultWait / 2)
 		synctest.Wait()
 		behindHolder := watches.Load()
 		release(t, first)
@@ -93,7 +93,7 @@ func TestAcquireAll_has_the_default_wait_left_after_a_quarantine(t *testing.T) {
 			m := fake.manager(t, Options{})
 			go func() {
 				leases, err := AcquireAll(t.Context(), m, []string{own, "shared"})
-				time.Sleep(DefaultWait / 2)
+				<-time.After(DefaultWait / 2)
 				for _, lease := range leases {
 					err = errors.Join(err, lease.Release(t.Context()))
 				}
