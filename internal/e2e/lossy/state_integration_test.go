@@ -14,6 +14,9 @@ import (
 
 // readsSeeAllCommits checks that a read of a cache sees each commit that returned before the read started.
 func readsSeeAllCommits(t *trial) {
+	// A read proposes a new guard each time it is sent, and TCP delivers its bytes at most once. A copy made by the proxy
+	// could restore a deleted guard. Requests still arrive twice, when a late one follows the client's retry.
+	t.network = t.network.withoutRepeats()
 	addr := t.startRedis()
 	var counts cacheCounts
 	for i := range 12 {
