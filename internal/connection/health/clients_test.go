@@ -147,6 +147,7 @@ func TestMonitor_is_up_if_the_client_can_connect_within_its_own_timeouts(t *test
 
 				n.reset("a")
 				wantStateAfter(t, m, 30*time.Second, Up)
+				m.AwaitProbes(t.Context()) // a hang between the write and the PINGs of a probe would take one more probe
 				n.hangs.Store("a", true)
 				n.hangs.Store("b", true)
 				wantStateAfter(t, m, 3200*time.Millisecond, Down)
