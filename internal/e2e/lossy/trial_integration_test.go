@@ -136,8 +136,11 @@ type trial struct {
 }
 
 // startRedis starts a server, and returns the address of its proxy.
-func (t *trial) startRedis() string {
-	proxy := faultproxy.Start(t, redistest.Start(t).Addr())
+func (t *trial) startRedis() string { return t.addProxy(redistest.Start(t)) }
+
+// addProxy returns the address at which clients reach a server through the trial's network.
+func (t *trial) addProxy(server *redistest.Server) string {
+	proxy := faultproxy.Start(t, server.Addr())
 	t.proxies = append(t.proxies, proxy)
 	return proxy.Addr()
 }
