@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/bench/internal/harness"
@@ -47,7 +47,7 @@ func comparePackedEvents(ctx context.Context, env *harness.Env) (harness.Outcome
 	logs := make([]keys.Events, env.Rounds())
 	sizes := make([]harness.Pair, len(logs))
 	for i := range logs {
-		id := uuid.NewString()
+		id := uuid.New().String()
 		logs[i] = space.Events(ours.workflowID(id))
 		if err := ours.run(ctx, id, stepsWorkflow, steps{}); err != nil {
 			return harness.Outcome{}, err

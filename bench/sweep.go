@@ -14,8 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 	"go.temporal.io/sdk/client"
 	"go.temporal.io/sdk/log"
@@ -111,7 +111,7 @@ func openWorkflows(ctx context.Context, plugin *worker.Plugin, admin *redis.Clie
 	}
 	runs := make([]mockvisibility.Run, n)
 	for i := range runs {
-		runs[i] = mockvisibility.Run{WorkflowID: uuid.NewString(), RunID: uuid.NewString(), TaskQueue: "approvals", Started: time.Now().Add(-time.Hour)}
+		runs[i] = mockvisibility.Run{WorkflowID: uuid.New().String(), RunID: uuid.New().String(), TaskQueue: "approvals", Started: time.Now().Add(-time.Hour)}
 	}
 	for part := range slices.Chunk(runs, 500) {
 		var entries []redisstate.Entry

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/compozy/temporal-redis/compozy"
@@ -47,7 +47,7 @@ var (
 // newStore returns a store with its own embedded Redis.
 func newStore(t testing.TB) (*redisstate.Store, *redisstate.Conn) {
 	t.Helper()
-	options := redisstate.Options{URL: "embedded://" + uuid.NewString(), Registerer: prometheus.NewRegistry()}
+	options := redisstate.Options{URL: "embedded://" + uuid.New().String(), Registerer: prometheus.NewRegistry()}
 	conn, err := redisstate.Connect(t.Context(), options)
 	if err != nil {
 		t.Fatal(err)

@@ -292,7 +292,7 @@ func TestNotificationSystem_Close_cancels_subscriptions(t *testing.T) {
 }
 
 func awaitClose(messages <-chan hostMessage) {
-	for range messages { //nolint:revive // it drains the channel
+	for range messages { // it drains the channel
 	}
 }
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/sdk/activity"
 
@@ -28,7 +28,7 @@ type criticalEnv struct {
 
 // newCriticalEnv returns an environment whose worker has the key function "accounts", which returns these names.
 func newCriticalEnv(t *testing.T, accounts ...string) criticalEnv {
-	url := "embedded://" + uuid.NewString()
+	url := "embedded://" + uuid.New().String()
 	env := testsuite.NewActivityEnvironment(t, testsuite.Options{Plugin: worker.Options{
 		Redis: redisstate.Options{URL: url},
 		LockKeys: map[string]func(activity.Info) ([]string, error){

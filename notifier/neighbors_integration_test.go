@@ -188,7 +188,7 @@ func TestSubscribeAll_follows_no_workflow_of_a_neighbor(t *testing.T) {
 			t.Errorf("got %+v; want our event", ev)
 		}
 		all.Close()
-		for range all.Events() { //nolint:revive // all.workflows may be read once the channel is closed
+		for range all.Events() { // all.workflows may be read once the channel is closed
 		}
 		if len(all.workflows) != 1 {
 			t.Errorf("the subscription has followed %d workflow ids; want one", len(all.workflows))

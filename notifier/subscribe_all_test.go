@@ -52,7 +52,7 @@ func TestSubscribeAll_delivers_events_of_all_workflows(t *testing.T) {
 		t.Errorf("got the ends %v; want FAILED for old, and SUCCESS for w 7", ended)
 	}
 	all.Close()
-	for range all.Events() { //nolint:revive // it drains the channel
+	for range all.Events() { // it drains the channel
 	}
 	if err := all.Err(); err != nil {
 		t.Errorf("after Close: got %v; want no error", err)

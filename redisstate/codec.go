@@ -185,8 +185,8 @@ func faultyField(t reflect.Type, cause error) string {
 	return fmt.Sprintf("field %s (%v)", field, wrong.Type)
 }
 
-// declaredName returns the JSON name of a struct's field as the type spells it, or "" if there is no such field. From Go 1.27 on,
-// the path in an error comes from the JSON text, so it can start with a map key even in a struct.
+// declaredName returns the JSON name of a struct's field as the type spells it, or "" if there is no such field. The path
+// in an error comes from the JSON text, so it can start with a map key even in a struct.
 func declaredName(t reflect.Type, name string) (declared string) {
 	for _, field := range reflect.VisibleFields(t) {
 		tag, _, _ := strings.Cut(field.Tag.Get("json"), ",")

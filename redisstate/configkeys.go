@@ -201,8 +201,8 @@ func (k *configKeys) scanMasters(ctx context.Context, prefix string) ([]string, 
 	seen := make(map[string]bool) // SCAN may return a key twice
 	err := eachMaster(telemetry.OfCall(ctx), k.client, func(ctx context.Context, master redis.UniversalClient) error {
 		names := master.Scan(ctx, firstCursor, pattern, scanCount).Iterator()
-		for names.Next(ctx) {
-			if id, isCurrent := k.space.ConfigID(names.Val()); isCurrent {
+		for name := range names.Vals(ctx) {
+			if id, isCurrent := k.space.ConfigID(name); isCurrent {
 				mu.Lock()
 				seen[id] = true
 				mu.Unlock()

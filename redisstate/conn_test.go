@@ -117,12 +117,12 @@ func TestConnect_does_not_close_the_client_of_the_application(t *testing.T) {
 	}
 }
 
-// go-redis finds any other type of endpoint by a lookup.
+// With maintenance notifications, go-redis finds the type of endpoint by a lookup.
 func TestConnect_does_not_look_up_the_host(t *testing.T) {
 	t.Parallel()
 	client, _ := connect(t, Options{URL: "redis://localhost:1"}).Client().(*redis.Client)
-	if got := client.Options().MaintNotificationsConfig.EndpointType; got != maintnotifications.EndpointTypeNone {
-		t.Errorf("got the type of endpoint %q; want none", got)
+	if got := client.Options().MaintNotificationsConfig.Mode; got != maintnotifications.ModeDisabled {
+		t.Errorf("got the mode %q of maintenance notifications; want them disabled", got)
 	}
 }
 

@@ -34,8 +34,7 @@ func TestStore_behaves_like_a_map_on_redis_server(t *testing.T) {
 // age simulates passing time on a real server: it reduces the TTLs of all keys.
 func age(ctx context.Context, client *redis.Client, d time.Duration) error {
 	keys := client.Scan(ctx, 0, "*", 1000).Iterator()
-	for keys.Next(ctx) {
-		key := keys.Val()
+	for key := range keys.Vals(ctx) {
 		remaining, err := client.PTTL(ctx, key).Result()
 		switch {
 		case err != nil:

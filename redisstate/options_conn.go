@@ -150,7 +150,7 @@ func (o Options) validateLogin(target redisurl.Target) error {
 	return errors.Join(errs...)
 }
 
-// noPipelinePool keeps newer versions of go-redis from opening a second pool, in addition to PoolSize.
+// noPipelinePool keeps go-redis from opening a second pool, in addition to PoolSize.
 const noPipelinePool = -1
 
 // newClient creates the client for t without connecting. tlsConfig and credentials may be nil.

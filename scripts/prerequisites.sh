@@ -7,7 +7,7 @@ fail() {
 	exit 1
 }
 
-wanted=1.26
+wanted=1.27
 
 command -v git >/dev/null 2>&1 || fail "git is missing: install it (Debian: apt-get install git; macOS: xcode-select --install)"
 command -v go >/dev/null 2>&1 || fail "Go $wanted or newer is missing: install it from https://go.dev/dl/ and put its bin directory on PATH"

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"go.temporal.io/sdk/activity"
 	"go.temporal.io/sdk/temporal"
 	"go.temporal.io/sdk/workflow"
@@ -90,7 +90,7 @@ func wantRetryableConfigNotFound(t *testing.T, err error) {
 // run the activity.
 func TestWorker_without_a_source_leaves_the_activity_to_one_with_a_source(t *testing.T) {
 	t.Parallel()
-	shared := "embedded://" + uuid.NewString()
+	shared := "embedded://" + uuid.New().String()
 	var loads atomic.Int64
 	withoutSource := testsuite.NewActivityEnvironment(t, testsuite.Options{Plugin: worker.Options{
 		Redis: redisstate.Options{URL: shared},

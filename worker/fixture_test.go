@@ -7,8 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/sdk/activity"
 	sdkworker "go.temporal.io/sdk/worker"
@@ -37,7 +37,7 @@ const (
 // testOptions returns options with an embedded Redis for the test alone.
 func testOptions() worker.Options {
 	return worker.Options{
-		Redis:       redisstate.Options{URL: "embedded://" + uuid.NewString()},
+		Redis:       redisstate.Options{URL: "embedded://" + uuid.New().String()},
 		Environment: environment(map[string]string{"TEMPORAL_NAMESPACE": "default"}),
 		Registerer:  prometheus.NewRegistry(),
 		Logger:      slog.New(slog.DiscardHandler),
@@ -91,7 +91,7 @@ type fakeWorker struct {
 // newWorker configures a worker, which is stopped at the end of the test.
 func newWorker(t *testing.T, plugin *worker.Plugin) *fakeWorker {
 	t.Helper()
-	w := &fakeWorker{t: t, plugin: plugin, key: uuid.NewString()}
+	w := &fakeWorker{t: t, plugin: plugin, key: uuid.New().String()}
 	o := sdkworker.PluginConfigureWorkerOptions{WorkerInstanceKey: w.key, TaskQueue: "q", WorkerOptions: &sdkworker.Options{}}
 	if err := plugin.ConfigureWorker(t.Context(), o); err != nil {
 		t.Fatal(err)

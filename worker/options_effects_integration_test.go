@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
@@ -24,7 +24,7 @@ func TestShardedEvents_reaches_the_publisher_and_the_subscriber(t *testing.T) {
 	defer cancel()
 	o := testOptions()
 	o.Redis.URL, o.ShardedEvents = redistest.SharedCluster(t).URL(), true
-	o.Redis.Namespace, o.ChannelPrefix = uuid.NewString(), uuid.NewString()
+	o.Redis.Namespace, o.ChannelPrefix = uuid.New().String(), uuid.New().String()
 	plugin := newPlugin(t, o)
 	client, _, err := plugin.Redis(ctx)
 	testinfra.Must(t, err)
@@ -51,7 +51,7 @@ func TestShardedEvents_reaches_the_publisher_and_the_subscriber(t *testing.T) {
 func TestLockQuarantine_and_MaxMemory_apply_to_a_real_server(t *testing.T) {
 	t.Parallel()
 	o := optionsFor(redistest.Shared(t).Addr())
-	o.Redis.Namespace = uuid.NewString()
+	o.Redis.Namespace = uuid.New().String()
 	o.LockQuarantine, o.Redis.MaxMemory = 1000*time.Hour, 70<<30
 	plugin := newPlugin(t, o)
 	if left, err := opened(t, plugin.Locks).GrantsIn(t.Context()); err != nil || len(left) != 1 || left[0] < 900*time.Hour {

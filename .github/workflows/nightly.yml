@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v2 # for the newest servers, and the linter
       - name: Allow the user namespaces that Chromium's sandbox needs
@@ -40,7 +40,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false # the setup is tested with empty caches
       - run: sudo env "PATH=$PATH" make nightly PARTS=setup # it uses chroot
 

@@ -20,14 +20,13 @@ jobs:
       fail-fast: false
       matrix:
         target: [test, race-quick]
-        go: ["1.26", stable] # the oldest supported, and the newest
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: ${{ matrix.go }}
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - run: make lint
         if: matrix.target == 'test' # the tests reuse what the linters have compiled
@@ -44,7 +43,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - run: echo "REDIS_PASSWORD=$(openssl rand -hex 24)" >> "$GITHUB_ENV"
       - run: docker compose -f deploy/compose.yaml up --wait redis

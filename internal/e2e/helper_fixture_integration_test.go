@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/history/v1"
@@ -48,7 +48,7 @@ func testContext(t *testing.T) context.Context {
 
 var must = testinfra.Must
 
-func newID() string { return "e2e-" + uuid.NewString() }
+func newID() string { return "e2e-" + uuid.New().String() }
 
 // quiet drops the SDK's log.
 var quiet = sdklog.NewStructuredLogger(slog.New(slog.DiscardHandler))

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/history/v1"
 	"go.temporal.io/api/temporalproto"
@@ -29,7 +29,7 @@ func newReplayer(t *testing.T, withPlugin bool, own ...interceptor.WorkerInterce
 	t.Helper()
 	o := sdkworker.WorkflowReplayerOptions{Interceptors: own}
 	if withPlugin {
-		o.Plugins = []sdkworker.Plugin{newPlugin(t, "embedded://"+uuid.NewString())}
+		o.Plugins = []sdkworker.Plugin{newPlugin(t, "embedded://"+uuid.New().String())}
 	}
 	r, err := sdkworker.NewWorkflowReplayerWithOptions(o)
 	must(t, err)

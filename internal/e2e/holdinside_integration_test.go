@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/history/v1"
 	"go.temporal.io/api/workflowservice/v1"
@@ -273,7 +273,7 @@ func (s *setup) resetToActivity(ctx context.Context, t *testing.T, run client.Wo
 	t.Helper()
 	scheduled := eventsOfType(s.history(ctx, t, run).GetEvents(), enums.EVENT_TYPE_ACTIVITY_TASK_SCHEDULED)[index]
 	response, err := s.client.ResetWorkflowExecution(ctx, &workflowservice.ResetWorkflowExecutionRequest{
-		Namespace: "default", WorkflowExecution: executionOf(run), RequestId: uuid.NewString(),
+		Namespace: "default", WorkflowExecution: executionOf(run), RequestId: uuid.New().String(),
 		WorkflowTaskFinishEventId: scheduled.GetActivityTaskScheduledEventAttributes().GetWorkflowTaskCompletedEventId(),
 	})
 	must(t, err)

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/history/v1"
 	"go.temporal.io/api/workflowservice/v1"
@@ -234,7 +234,7 @@ func TestHoldIsLostByAResetOrAnOperator(t *testing.T) {
 	for name, takeAway := range map[string]func(context.Context, *testing.T, *setup, client.WorkflowRun){
 		"a reset": func(ctx context.Context, t *testing.T, s *setup, run client.WorkflowRun) {
 			_, err := s.client.ResetWorkflowExecution(ctx, &workflowservice.ResetWorkflowExecutionRequest{
-				Namespace: "default", WorkflowExecution: executionOf(run), RequestId: uuid.NewString(),
+				Namespace: "default", WorkflowExecution: executionOf(run), RequestId: uuid.New().String(),
 				WorkflowTaskFinishEventId: int64(len(s.history(ctx, t, run).GetEvents())),
 			})
 			must(t, err)

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/api/workflowservice/v1"
 	"go.temporal.io/sdk/activity"
@@ -101,7 +101,7 @@ func TestNewRunWaitsForTheLockOfAnEarlierRun(t *testing.T) {
 	const firstWorkflowTaskCompleted = 4 // the id of that event
 	_, err := s.client.ResetWorkflowExecution(ctx, &workflowservice.ResetWorkflowExecutionRequest{
 		Namespace: "default", WorkflowExecution: executionOf(run),
-		Reason: "test", WorkflowTaskFinishEventId: firstWorkflowTaskCompleted, RequestId: uuid.NewString(),
+		Reason: "test", WorkflowTaskFinishEventId: firstWorkflowTaskCompleted, RequestId: uuid.New().String(),
 	})
 	must(t, err)
 	s.untilContended(ctx, t)

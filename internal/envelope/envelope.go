@@ -134,7 +134,7 @@ func (e Envelope) encrypt(key *Key, head, body []byte, family, id string) []byte
 	e.countUse(key, telemetry.Encrypted)
 	authenticated := additionalData(key, head, family, id)
 	out := append(head, key.mark...)
-	return key.aead.Seal(out, nil, body, authenticated) // this AEAD generates a random nonce itself and takes none
+	return key.aead.Seal(out, nil, body, authenticated) //nolint:gosec // this AEAD generates a random nonce itself and takes none
 }
 
 // decrypt decrypts a body. Errors wrap ErrUnknownKey or ErrCorrupt.

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/keys"
@@ -42,7 +42,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	space, err := keys.NewSpace(uuid.NewString(), "")
+	space, err := keys.NewSpace(uuid.New().String(), "")
 	must(t, err)
 	f := &fixture{t: t}
 	f.Recorder = NewRecorder(Records{Client: redistest.Shared(t).Client(t), Space: space, TTL: day}, func(_ context.Context, all []Use) error {

@@ -5,8 +5,8 @@ import (
 	"io"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/testinfra"
@@ -24,7 +24,7 @@ func newRedisKeys(tb testing.TB, client redis.UniversalClient) redisKeys {
 	if chosen, ok := tb.(testinfra.WithKeyPrefix); ok {
 		prefix = chosen.Prefix
 	}
-	return redisKeys{client: client, namespace: prefix + ":" + uuid.NewString()}
+	return redisKeys{client: client, namespace: prefix + ":" + uuid.New().String()}
 }
 
 // closeAtEnd closes c at the end of the test.
@@ -43,8 +43,8 @@ func (r redisKeys) forEachKey(tb testing.TB, do func(ctx context.Context, key st
 	const keysPerReply = 1000
 	scan := func(ctx context.Context, server redis.Cmdable) error {
 		keys := server.Scan(ctx, 0, r.namespace+":*", keysPerReply).Iterator()
-		for keys.Next(ctx) {
-			if err := do(ctx, keys.Val()); err != nil {
+		for key := range keys.Vals(ctx) {
+			if err := do(ctx, key); err != nil {
 				return err
 			}
 		}

@@ -1,6 +1,6 @@
 module github.com/compozy/temporal-redis/tools/temporal
 
-go 1.26
+go 1.27.0
 
 tool github.com/temporalio/cli/cmd/temporal
 

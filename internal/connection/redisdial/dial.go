@@ -30,7 +30,7 @@ func NewClient(o *redis.Options) *redis.Client {
 		own.Dialer = redis.NewDialer(&own)
 	}
 	demoted, broken := new(demotions), new(breakages)
-	dial := demoted.track(broken.watch(closeIfLoginFails(endAtRejection(own.Dialer))))
+	dial := demoted.track(broken.watch(endAtRejection(own.Dialer)))
 	// Wrap the dialer instead of adding a DialHook, because the pool starts to dial idle connections before a hook can
 	// be added.
 	own.Dialer = deferError(dial)
@@ -39,10 +39,9 @@ func NewClient(o *redis.Options) *redis.Client {
 	return client
 }
 
-// NoMaintenance turns off maintenance notifications, which only Redis Enterprise has. It also sets EndpointType,
-// because go-redis 9.22 would otherwise still look up the host whenever it creates a client, and block for up to 2 s.
+// NoMaintenance turns off maintenance notifications, which only Redis Enterprise has.
 func NoMaintenance() *maintnotifications.Config {
-	return &maintnotifications.Config{Mode: maintnotifications.ModeDisabled, EndpointType: maintnotifications.EndpointTypeNone}
+	return &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
 }
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)

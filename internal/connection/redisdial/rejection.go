@@ -32,6 +32,9 @@ func endAtRejection(dial dialFunc) dialFunc {
 	}
 }
 
+// errorReply is the first byte of an error reply.
+const errorReply = '-'
+
 var (
 	// errLoggedOut wraps io.EOF, so that it has the effects of a connection that the server has closed.
 	errLoggedOut     = fmt.Errorf("the server has ended the login of this connection: %w", io.EOF)

@@ -127,8 +127,8 @@ func deleteKeys(ctx context.Context, client redis.UniversalClient, prefix string
 	deleteOn := func(master redis.Cmdable) error {
 		const keysPerScan = 1000
 		found := master.Scan(ctx, 0, prefix+":*", keysPerScan).Iterator()
-		for found.Next(ctx) {
-			if err := client.Del(ctx, found.Val()).Err(); err != nil {
+		for key := range found.Vals(ctx) {
+			if err := client.Del(ctx, key).Err(); err != nil {
 				return err
 			}
 		}

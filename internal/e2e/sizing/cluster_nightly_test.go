@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 
@@ -74,7 +74,7 @@ func secondsPerMaster(t *testing.T, masters []*redis.Client, events []notifier.E
 
 	before := total()
 	for range copies {
-		id := uuid.NewString()
+		id := uuid.New().String()
 		for _, ev := range events {
 			ev.WorkflowID, ev.Previous = id, ""
 			must(t, publisher.Publish(ev))

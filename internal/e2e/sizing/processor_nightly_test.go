@@ -7,8 +7,7 @@ import (
 	"strconv"
 	"testing"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/notifier"
@@ -52,7 +51,7 @@ func (m *meter) publishCopies(events []notifier.Event, copies, eventsPerTrip int
 	must(m.T, err)
 	before := m.processorTime()
 	for range copies {
-		id, run := uuid.NewString(), uuid.NewString()
+		id, run := uuid.New().String(), uuid.New().String()
 		shift := time.Since(events[len(events)-1].Time)
 		for i, ev := range events {
 			ev.WorkflowID, ev.RunID, ev.Previous, ev.Time = id, run, "", ev.Time.Add(shift)

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 	"go.temporal.io/sdk/client"
@@ -137,14 +137,14 @@ func newMeterOn(t *testing.T, server *redistest.Server, f features) *meter {
 func (m *meter) saveConfig(size int) {
 	store, err := m.plugin.Store(m.Context())
 	must(m.T, err)
-	id := uuid.NewString()
+	id := uuid.New().String()
 	_, err = store.Set(m.Context(), redisstate.Entry{ID: id + "/charge", Workflow: id, Value: randomText(size)})
 	must(m.T, err)
 }
 
 // runOrder returns when the workflow's last event is in Redis.
 func (m *meter) runOrder(o order) (id string) {
-	id = uuid.NewString()
+	id = uuid.New().String()
 	hub, err := m.plugin.Subscriber(m.Context())
 	must(m.T, err)
 	ctx, cancel := context.WithTimeout(m.Context(), 3*time.Minute)

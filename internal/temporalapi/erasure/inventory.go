@@ -6,8 +6,8 @@ import (
 	"maps"
 	"net/url"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/childid"
@@ -65,7 +65,11 @@ func (e *erasure) takeInventory(ctx context.Context) (*inventory, error) {
 	}
 	if hasNamesake { // the sessions of a workflow "acme" are named "acme/<run id>", but its id lacks the prefix "acme/"
 		maps.DeleteFunc(found.keys, func(_ string, k namedKey) bool {
-			return k.Family == "session" && e.hasPrefix(k.Name) && uuid.Validate(k.Name[len(e.Prefix):]) == nil
+			if k.Family != "session" || !e.hasPrefix(k.Name) {
+				return false
+			}
+			_, err := uuid.Parse(k.Name[len(e.Prefix):])
+			return err == nil
 		})
 	}
 

@@ -113,10 +113,12 @@ func (e *erasure) removeFromLists(ctx context.Context, t *tenant) error {
 	for _, key := range []string{e.Space.Active(), e.Space.Ended(), e.Space.Failed()} {
 		owned := make(map[string]bool) // ZSCAN may repeat a member
 		replies := e.Redis.ZScan(ctx, key, 0, "", maxBatch).Iterator()
-		for isMember := true; replies.Next(ctx); isMember = !isMember { // each member is followed by its score
-			if id := replies.Val(); isMember && (t.owns(id) || t.eventIDs[id]) {
-				owned[id] = true
+		isMember := true
+		for reply := range replies.Vals(ctx) {
+			if isMember && (t.owns(reply) || t.eventIDs[reply]) {
+				owned[reply] = true
 			}
+			isMember = !isMember // each member is followed by its score
 		}
 		err := replies.Err()
 		if err == nil {

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/redis/go-redis/v9"
 	"go.temporal.io/api/workflowservice/v1"
@@ -46,7 +46,7 @@ type fleet struct {
 
 func newFleet(t *testing.T, client redis.UniversalClient) *fleet {
 	t.Helper()
-	space, err := keys.NewSpace(uuid.NewString(), "")
+	space, err := keys.NewSpace(uuid.New().String(), "")
 	must(t, err)
 	temporal, err := mockvisibility.Start(t.Context())
 	must(t, err)

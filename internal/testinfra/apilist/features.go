@@ -113,7 +113,7 @@ func (l *lister) fields(name string, s *types.Struct) {
 func (l *lister) text(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
-		if t.String() == "encoding/json/jsontext.Value" { // from Go 1.27 on, RawMessage is an alias of it
+		if t.String() == "encoding/json/jsontext.Value" { // RawMessage is an alias of it
 			return "encoding/json.RawMessage"
 		}
 		l.named(t.Origin())

@@ -91,8 +91,11 @@ func estimateMemory(ctx context.Context, master *redis.Client, space keys.Space)
 	pipe := master.Pipeline()
 	sizes := make(map[string]*redis.IntCmd)
 	names := master.Scan(ctx, firstCursor, "", keysPerStep).Iterator()
-	for len(sizes) < sampledKeys && names.Next(ctx) {
-		sizes[names.Val()] = pipe.MemoryUsage(ctx, names.Val())
+	for name := range names.Vals(ctx) {
+		sizes[name] = pipe.MemoryUsage(ctx, name)
+		if len(sizes) == sampledKeys {
+			break
+		}
 	}
 	all := pipe.DBSize(ctx)
 	info := pipe.InfoMap(ctx, "memory")

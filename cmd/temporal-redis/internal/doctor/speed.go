@@ -101,7 +101,7 @@ func measureSpeed(ctx context.Context, d *doctorCommand, c client.Client) (speed
 // runSteps runs a workflow of empty activities on a task queue of its own, and returns when each of them started.
 func runSteps(ctx context.Context, d *doctorCommand, c client.Client) ([]time.Time, error) {
 	var starts []time.Time
-	step := func() (last bool, err error) { //nolint:unparam // Temporal wants an error
+	step := func() (last bool, err error) {
 		starts = append(starts, time.Now())
 		return len(starts) > maxSteps || time.Since(starts[0]) > d.Timeout/2, nil
 	}
