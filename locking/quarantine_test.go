@@ -66,12 +66,10 @@ func TestWait_for_a_quarantine_is_watched_but_not_that_for_a_holder(t *testing.T
 			}()
 		}
 
-		<-time.After(fake.quarantine / 2)
-		synctest.Wait()
+		synctest.Sleep(fake.quarantine / 2)
 		inQuarantine := watches.Load()
 		first := <-leases
-		<-time.After(DefaultWait / 2)
-		synctest.Wait()
+		synctest.Sleep(DefaultWait / 2)
 		behindHolder := watches.Load()
 		release(t, first)
 		release(t, <-leases)

@@ -30,8 +30,7 @@ func newTestRepeats(closing context.Context) *testRepeats {
 
 // sentIn returns the keys of the requests in the next period.
 func (r *testRepeats) sentIn(period time.Duration) (keys []string) {
-	<-time.After(period)
-	synctest.Wait()
+	synctest.Sleep(period)
 	for range len(r.sent) {
 		keys = append(keys, <-r.sent)
 	}

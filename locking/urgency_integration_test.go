@@ -45,7 +45,7 @@ func TestWakeUp_is_passed_on_only_to_a_more_urgent_process_that_blocks(t *testin
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx := t.Context()
-			w := waiter{target: target{permits: 4}, keys: keysOf(m.space, name, 1), inProcess: 1, rank: urgency.Waiter{Level: test.own}}
+			w := waiter{permits: 4, keys: keysOf(m.space, name, 1), inProcess: 1, rank: urgency.Waiter{Level: test.own}}
 			other := w
 			w.rank.Group = test.ownGroup
 			other.permits += test.otherPermits
@@ -105,7 +105,7 @@ func TestWaiter_takes_the_wake_ups_of_its_list(t *testing.T) {
 	m := startMasters(t, 1).open(t, longLeases)
 	home := m.masters.(*quorum).masters[0]
 	home.keyDeniedAt.Store(new(time.Now().Add(-keyDenialTTL))) // an old denial does not count
-	w := waiter{target: target{permits: 4}, keys: keysOf(m.space, "r", 1), rank: urgency.Waiter{Level: 2, Group: 7}}
+	w := waiter{permits: 4, keys: keysOf(m.space, "r", 1), rank: urgency.Waiter{Level: 2, Group: 7}}
 	must(t, home.client.Do(t.Context(), "zadd", keys.ListQueue(w.keys.queue, listNumber(4, 2, 7)), 3, 3).Err())
 	if permit, err := home.popOwn(t.Context(), w, time.Minute); permit != 3 || err != nil {
 		t.Errorf("got the permit %d and the error %v; want 3", permit, err)
@@ -118,7 +118,7 @@ func TestWaiter_keeps_the_wake_up_that_no_urgent_process_takes(t *testing.T) {
 	ctx, s := t.Context(), startMasters(t, 1)
 	m := s.open(t, longLeases)
 	home := m.masters.(*quorum).masters[0]
-	w := waiter{target: target{permits: 4}, keys: keysOf(m.space, "r", 1), inProcess: 1, passes: new(atomic.Int32)}
+	w := waiter{permits: 4, keys: keysOf(m.space, "r", 1), inProcess: 1, passes: new(atomic.Int32)}
 	blockOn(t, s[0].Addr(), keys.ListQueue(w.keys.queue, listNumber(4, 2, 0)))
 	_, err := sendCheckIn(ctx, home.client, w, listEntry{id: "urgent", urgency: 2}, 0)
 	must(t, err)

@@ -15,7 +15,7 @@ func TestWaiterList_finds_the_oldest_waiters_and_counts_all(t *testing.T) {
 		const processes, callsOfEach = maxUnordered + 2, 3
 		m := open()
 		acquire(t, m, "r", WithPlaces(5)) // the waiters have a lowered limit
-		w := waiter{target: target{resource: "r", permits: 1}, keys: keysOf(m.space, "r", 1), inProcess: callsOfEach}
+		w := waiter{resource: "r", permits: 1, keys: keysOf(m.space, "r", 1), inProcess: callsOfEach}
 		home := m.masters.(*quorum).home(w.keys).client
 		must(t, home.Set(t.Context(), w.keys.waiters, "unreadable", 0).Err())
 

@@ -9,7 +9,7 @@ import (
 func (e *embeddedQuorum) checkInAt(now time.Time, permits int, entry listEntry, waited time.Duration) checkInReply {
 	e.t.Helper()
 	e.servers[0].SetTime(now)
-	w := waiter{target: target{permits: permits}, keys: e.keys, inProcess: 1}
+	w := waiter{permits: permits, keys: e.keys, inProcess: 1}
 	reply, err := sendCheckIn(e.ctx(), e.masters[0].client, w, entry, waited)
 	must(e.t, err)
 	return reply

@@ -9,13 +9,11 @@ import (
 
 func fullEntry() *entry {
 	return &entry{
-		Event: Event{
-			Kind: KindStatus, WorkflowID: "order-1", RunID: "0190-run", WorkflowType: "Order", Started: time.Date(2026, 11, 23, 4, 0, 0, 0, time.UTC),
-			TaskID: "charge", Call: 3, ActivityID: "7",
-			ActivityType: "Charge", Attempt: 2, Try: 1, Status: StatusWaiting, Previous: StatusFailed, Reason: "lock <held> & \"queued\"",
-			Final: true, Time: time.Date(2026, 11, 23, 4, 5, 6, 789000, time.UTC),
-			Traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", Data: json.RawMessage(`{"done":40}`),
-		},
+		Kind: KindStatus, WorkflowID: "order-1", RunID: "0190-run", WorkflowType: "Order", Started: time.Date(2026, 11, 23, 4, 0, 0, 0, time.UTC),
+		TaskID: "charge", Call: 3, ActivityID: "7",
+		ActivityType: "Charge", Attempt: 2, Try: 1, Status: StatusWaiting, Previous: StatusFailed, Reason: "lock <held> & \"queued\"",
+		Final: true, Time: time.Date(2026, 11, 23, 4, 5, 6, 789000, time.UTC),
+		Traceparent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", Data: json.RawMessage(`{"done":40}`),
 		Source: "SOURCE", Number: 42,
 	}
 }
@@ -33,18 +31,18 @@ func TestEntry_keeps_its_JSON_form(t *testing.T) {
 			`"reason":"lock <held> & \"queued\"","final":true,"time":"2026-11-23T04:05:06.000789Z",` +
 			`"traceparent":"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01","data":{"done":40},"source":"SOURCE","number":42}`},
 		"a wait": {
-			&entry{Event: Event{Kind: KindStatus, WorkflowID: "w", ParentID: "p", Time: time.Unix(0, 0).UTC(), Wait: &Wait{
+			&entry{Kind: KindStatus, WorkflowID: "w", ParentID: "p", Time: time.Unix(0, 0).UTC(), Wait: &Wait{
 				Lock: "l", Places: 2, Task: "t", WorkflowID: "h", Since: time.Unix(1, 0).UTC(), GrantsAt: time.Unix(2, 0).UTC(),
-			}}},
+			}},
 			`{"kind":"status","workflow_id":"w","parent_id":"p","wait":{"lock":"l","places":2,"task_id":"t","workflow_id":"h",` +
 				`"since":"1970-01-01T00:00:01Z","grants_at":"1970-01-01T00:00:02Z"},"time":"1970-01-01T00:00:00Z"}`,
 		},
 		"few fields": {
-			&entry{Event: Event{Kind: KindProgress, WorkflowID: "w", Time: time.Unix(0, 0).UTC()}},
+			&entry{Kind: KindProgress, WorkflowID: "w", Time: time.Unix(0, 0).UTC()},
 			`{"kind":"progress","workflow_id":"w","time":"1970-01-01T00:00:00Z"}`,
 		},
 		"fields that subscribers set": {
-			&entry{Event: Event{Epoch: "17-x", ID: 18, Kind: KindGap, WorkflowID: "w", Reason: GapTrimmed, Snapshot: true, Time: time.Unix(0, 0).UTC()}},
+			&entry{Epoch: "17-x", ID: 18, Kind: KindGap, WorkflowID: "w", Reason: GapTrimmed, Snapshot: true, Time: time.Unix(0, 0).UTC()},
 			`{"epoch":"17-x","id":18,"kind":"gap","workflow_id":"w","reason":"log trimmed","snapshot":true,"time":"1970-01-01T00:00:00Z"}`,
 		},
 	} {

@@ -75,11 +75,11 @@ func (m *mark) addTo(source string) string {
 // counts as ours. It does not decode the message, because it runs on the goroutine that receives for all subscriptions.
 func (m *mark) isForeign(payload string) bool {
 	const field = `"source":"`
-	at := strings.LastIndex(payload, field) // the event's data comes first, and may have such a field too
-	if at < 0 {
+	_, after, ok := strings.CutLast(payload, field) // the event's data comes first, and may have such a field too
+	if !ok {
 		return false
 	}
-	source, _, _ := strings.Cut(payload[at+len(field):], `"`)
+	source, _, _ := strings.Cut(after, `"`)
 	namespace, rest, _ := strings.Cut(source, ".")
 	database, _, hasMark := strings.Cut(rest, ".")
 	if !hasMark {

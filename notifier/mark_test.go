@@ -34,7 +34,7 @@ func TestMark_takes_only_another_mark_for_foreign(t *testing.T) {
 		"another database":                 {source: "OURS.11.A", isForeign: true},
 		"our mark in the data":             {source: "THEIRS.1.A", data: `{"source":"OURS.1.A"}`, isForeign: true},
 	} {
-		e := entry{Event: Event{Data: []byte(test.data)}, Source: test.source, Number: 1}
+		e := entry{Data: []byte(test.data), Source: test.source, Number: 1}
 		if got := ours.isForeign(e.encode()); got != test.isForeign {
 			t.Errorf("%s: got %t; want %t", name, got, test.isForeign)
 		}

@@ -109,7 +109,7 @@ func TestTracker_takes_a_new_holder_for_a_new_state(t *testing.T) {
 	t.Parallel()
 	waitsFor := func(holder string) *entry {
 		wait := &Wait{Lock: "a", WorkflowID: holder}
-		return &entry{Event: Event{Kind: KindStatus, TaskID: "charge", Attempt: 1, Status: StatusWaiting, Reason: "lock", Wait: wait}}
+		return &entry{Kind: KindStatus, TaskID: "charge", Attempt: 1, Status: StatusWaiting, Reason: "lock", Wait: wait}
 	}
 	tracker := newTracker(&view{})
 	tracker.add(waitsFor("order-1"))

@@ -128,7 +128,7 @@ func TestSet_splits_what_does_not_fit_into_one_pipeline(t *testing.T) {
 	} {
 		var writes []*configWrite
 		for i := range test.entries {
-			writes = append(writes, &configWrite{Config: Config{Ref: Ref{ID: strconv.Itoa(i)}}, raw: raw[:test.bytesEach]})
+			writes = append(writes, &configWrite{Ref: Ref{ID: strconv.Itoa(i)}, raw: raw[:test.bytesEach]})
 		}
 		if got := len(nextPipeline(writes)); got != test.want {
 			t.Errorf("%s: got %d in the first pipeline; want %d", name, got, test.want)

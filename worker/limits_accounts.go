@@ -34,7 +34,8 @@ func (p *Plugin) listAccounts(ctx context.Context) ([]LimitStatus, error) {
 
 func limitOfAccount(a accounts.Status) LimitStatus {
 	s := LimitStatus{
-		ID:      LimitID{Kind: limits.Account, Name: a.Name},
+		Kind:    limits.Account,
+		Name:    a.Name,
 		Waiters: a.Waiters,
 		Account: &limitadmin.AccountStatus{Cause: a.Cause, DrainsAt: a.DrainsAt},
 	}

@@ -22,7 +22,7 @@ type eraseCommand struct {
 }
 
 func erase(s cli.Streams, env cli.Lookup) *cobra.Command {
-	c := eraseCommand{Connection: cli.Connection{ReadsLocks: true}}
+	c := eraseCommand{ReadsLocks: true}
 	cmd := &cobra.Command{
 		Use:   "erase PREFIX",
 		Short: "Delete a tenant's data",

@@ -64,7 +64,7 @@ func (a *account) poll(t *ticket) (_ grant, pollIn time.Duration) {
 	if isGranted {
 		a.line.noteGranted(t)
 		if s.isOutdated() {
-			a.replica.correct(correction{answer: answer{arrived: time.Now()}, isCatchUp: true})
+			a.replica.correct(correction{arrived: time.Now(), isCatchUp: true})
 		}
 		return grant{after: s, at: time.Now(), isReplacement: h.IsReplacement && s.IntervalSeconds > 0}, 0
 	}

@@ -175,7 +175,7 @@ func (c *call) learn(a answer, g grant) (verdict, state) {
 	if a.limit != c.limit && !mayLackHeaders {
 		c.home.routes.learn(c.request, a.limit)
 		if c.limit == "" {
-			c.home.correct(correction{answer: answer{status: a.status, arrived: a.arrived}, grant: &g, isOfOtherLimit: true})
+			c.home.correct(correction{status: a.status, arrived: a.arrived, grant: &g, isOfOtherLimit: true})
 		}
 		c.route(a.limit)
 		update.grant = nil

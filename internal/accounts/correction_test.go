@@ -18,7 +18,7 @@ func receive(s *state, statuses []int) {
 		s.advance(100 * time.Millisecond)
 		s.Taken[requests]++
 		isRejection := code == 429 || code == statusOverloaded
-		correction{answer: answer{status: code, isRejection: isRejection}, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
+		correction{status: code, isRejection: isRejection, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
 	}
 }
 
@@ -171,7 +171,7 @@ func TestRetryAfter_pauses_the_account_only_if_it_is_within_MaxWait(t *testing.T
 	synctest.Test(t, func(t *testing.T) {
 		for retryAfter, want := range map[time.Duration]bool{maxWait: true, maxWait + time.Second: false, 24 * time.Hour: false} {
 			var s state
-			correction{answer: answer{retryAfter: retryAfter, arrived: time.Now()}, maxWait: maxWait}.pause(&s, verdict{}, true)
+			correction{retryAfter: retryAfter, arrived: time.Now(), maxWait: maxWait}.pause(&s, verdict{}, true)
 			if isLong := s.Pause > 15; isLong != want {
 				t.Errorf("Retry-After %v: got a pause of %v s; want a long one: %t", retryAfter, s.Pause, want)
 			}

@@ -483,7 +483,7 @@ func TestGrants_whose_replies_came_too_late_do_not_count_as_accepted(t *testing.
 	own.Clock = 1
 	reject := func(s *state) {
 		s.Taken[requests]++
-		correction{answer: answer{status: 503, isRejection: true}, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
+		correction{status: 503, isRejection: true, grant: &grant{after: *s}, maxWait: time.Minute}.apply(s)
 	}
 	shared := own
 	for range pace.RejectionsToPause - 1 {

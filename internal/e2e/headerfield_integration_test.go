@@ -288,7 +288,7 @@ type auditing struct {
 }
 
 func (*auditing) InterceptWorkflow(_ workflow.Context, next interceptor.WorkflowInboundInterceptor) interceptor.WorkflowInboundInterceptor {
-	return &auditingInbound{WorkflowInboundInterceptorBase: interceptor.WorkflowInboundInterceptorBase{Next: next}}
+	return &auditingInbound{Next: next}
 }
 
 type auditingInbound struct {

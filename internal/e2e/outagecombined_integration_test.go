@@ -34,7 +34,7 @@ type replacingErrors struct {
 }
 
 func (*replacingErrors) InterceptActivity(_ context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
-	return &replacingErrors{ActivityInboundInterceptorBase: interceptor.ActivityInboundInterceptorBase{Next: next}}
+	return &replacingErrors{Next: next}
 }
 
 func (r *replacingErrors) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (any, error) {
@@ -80,7 +80,7 @@ func TestLostHoldFailsWithLeaseLostIfAnInterceptorReplacesTheError(t *testing.T)
 		r.RegisterWorkflow(runUse)
 		register(r, "act", func(ctx context.Context) error { return admin.FlushAll(ctx).Err() })
 	})
-	err := s.run(ctx, t, runUse, useCall{Hold: newID(), calls: calls{Options: attempts(1)}})
+	err := s.run(ctx, t, runUse, useCall{Hold: newID(), Options: attempts(1)})
 	if app, ok := errors.AsType[*temporal.ApplicationError](err); !ok || app.Type() != interceptors.LeaseLost {
 		t.Errorf("got %v; want LeaseLost", err)
 	}

@@ -62,7 +62,7 @@ func randomRetried(r *rand.Rand, ends []runEnd) retried {
 		o.StartToCloseTimeout, o.ScheduleToCloseTimeout, o.HeartbeatTimeout = time.Minute, time.Hour, tight
 		o.RetryPolicy.InitialInterval = 2 * time.Second // the code returns during the backoff
 	}
-	return retried{calls: calls{Options: o}, Ends: ends}
+	return retried{Options: o, Ends: ends}
 }
 
 // runRetried is a workflow that returns how its activity has ended.

@@ -46,7 +46,7 @@ type wrapsPending struct {
 }
 
 func (*wrapsPending) InterceptActivity(_ context.Context, next interceptor.ActivityInboundInterceptor) interceptor.ActivityInboundInterceptor {
-	return &wrapsPending{ActivityInboundInterceptorBase: interceptor.ActivityInboundInterceptorBase{Next: next}}
+	return &wrapsPending{Next: next}
 }
 
 func (w *wrapsPending) ExecuteActivity(ctx context.Context, in *interceptor.ExecuteActivityInput) (any, error) {

@@ -30,13 +30,13 @@ func (s Space) Parse(key string) (n Named, ok bool) {
 		escaped, n.Part, _ = strings.Cut(rest, "@")
 	case "events":
 		var channelPrefix string
-		channelPrefix, escaped, ok = cutLast(tag, "workflow:")
+		channelPrefix, escaped, ok = strings.CutLast(tag, "workflow:")
 		if !ok || kind != "" {
 			return Named{}, false
 		}
 		n.Part = strings.TrimSuffix(channelPrefix, ":")
 	case "@limits":
-		if part, queue, _ := cutLast(afterTag, ":"); part == ":budget" || part == ":rate" || part == ":clock" {
+		if part, queue, _ := strings.CutLast(afterTag, ":"); part == ":budget" || part == ":rate" || part == ":clock" {
 			family, escaped = "lock", queue
 		}
 	case "state", "guard", "changes":
@@ -52,12 +52,4 @@ func (s Space) Parse(key string) (n Named, ok bool) {
 	n.Family = family
 	n.Name, ok = Unescape(escaped)
 	return n, ok && n.Name != ""
-}
-
-func cutLast(text, separator string) (before, after string, found bool) {
-	at := strings.LastIndex(text, separator)
-	if at < 0 {
-		return text, "", false
-	}
-	return text[:at], text[at+len(separator):], true
 }

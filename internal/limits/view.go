@@ -58,7 +58,7 @@ func NewView(client redis.UniversalClient, space keys.Space, process string, log
 		syncNow: make(chan struct{}, 1),
 		stop:    stop,
 		stopped: make(chan struct{}),
-		replica: replica{entries: make(map[ID]*entry)},
+		entries: make(map[ID]*entry),
 	}
 	v.reporter = &Reporter{view: v, process: process, tallies: make(map[ID]*tally)}
 	go v.run(ctx)

@@ -20,7 +20,7 @@ import (
 )
 
 func fullLimit(kind limits.Kind, name string, holders ...limitadmin.Holder) limitadmin.Status {
-	return limitadmin.Status{ID: limits.ID{Kind: kind, Name: name}, Holders: holders, Effective: limits.Values{Concurrency: len(holders)}, Waiters: 1}
+	return limitadmin.Status{Kind: kind, Name: name, Holders: holders, Effective: limits.Values{Concurrency: len(holders)}, Waiters: 1}
 }
 
 func waitingFor(name string, wait notifier.Wait) notifier.Event {
@@ -140,11 +140,11 @@ func TestHandler_page_and_JSON_name_the_limit_of_a_pending_task(t *testing.T) {
 func TestRows_show_a_limit_that_nobody_uses_quietly_and_last(t *testing.T) {
 	t.Parallel()
 	paused := func(kind limits.Kind, name string) limitadmin.Status {
-		return limitadmin.Status{ID: limits.ID{Kind: kind, Name: name}, Reason: limits.Paused, Pause: &limitadmin.Override{By: "kim"}}
+		return limitadmin.Status{Kind: kind, Name: name, Reason: limits.Paused, Pause: &limitadmin.Override{By: "kim"}}
 	}
 	used, awaited := paused(limits.Queue, "used"), paused(limits.Named, "awaited")
 	used.Workers = make([]limitadmin.Worker, 1)
-	idle := limitadmin.Status{ID: limits.ID{Kind: limits.Queue, Name: "zzz"}, Workers: used.Workers, Effective: limits.Values{Concurrency: 5}}
+	idle := limitadmin.Status{Kind: limits.Queue, Name: "zzz", Workers: used.Workers, Effective: limits.Values{Concurrency: 5}}
 	all := []limitadmin.Status{paused(limits.Named, "a-typo"), paused(limits.Queue, "a-typo"), awaited, used, idle}
 	f := start(t, Options{Limits: func(context.Context) ([]limitadmin.Status, error) { return all, nil }})
 	f.publish("w", running, waitingFor("send", notifier.Wait{Lock: "awaited", Places: 2}))

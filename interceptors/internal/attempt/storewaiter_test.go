@@ -155,8 +155,7 @@ func TestStatus_is_not_PAUSED_after_a_store_call_has_given_up(t *testing.T) {
 					cancel()
 				}
 				test.next(t.Context(), a)
-				<-time.After(time.Minute)
-				synctest.Wait()
+				synctest.Sleep(time.Minute)
 			}
 			var got []notifier.Status
 			for _, ev := range host.events {

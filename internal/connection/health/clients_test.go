@@ -75,7 +75,7 @@ func (n *network) open() (conns int) {
 
 // monitorOnNetwork returns a started monitor of the server "a", or of a Cluster with the masters "a" and "b".
 func monitorOnNetwork(t *testing.T, isCluster, isHost bool, handshake time.Duration) (*Monitor, redis.UniversalClient, *network) {
-	advance(100 * 365 * 24 * time.Hour) // synctest starts in 2000, but redisdial needs a time after the start of the process
+	synctest.Sleep(100 * 365 * 24 * time.Hour) // synctest starts in 2000, but redisdial needs a time after the start of the process
 	n := &network{ctx: t.Context()}
 	n.handshake.Store(int64(handshake))
 	options := redis.UniversalOptions{
@@ -100,7 +100,7 @@ func monitorOnNetwork(t *testing.T, isCluster, isHost bool, handshake time.Durat
 	t.Cleanup(func() {
 		m.Close()
 		_ = client.Close()
-		advance(time.Minute)
+		synctest.Sleep(time.Minute)
 		if n.open() > 0 {
 			t.Errorf("got %d open connections after Close", n.open())
 		}
@@ -110,7 +110,7 @@ func monitorOnNetwork(t *testing.T, isCluster, isHost bool, handshake time.Durat
 
 func wantStateAfter(t *testing.T, m *Monitor, d time.Duration, want State) {
 	t.Helper()
-	advance(d)
+	synctest.Sleep(d)
 	if got := m.Status(); got.State != want {
 		t.Fatalf("got %v (%s) after %v; want %v", got.State, got.Reason, d, want)
 	}
@@ -138,7 +138,7 @@ func TestMonitor_is_up_if_the_client_can_connect_within_its_own_timeouts(t *test
 				since := m.Status().Since
 				for range 60 { // there are no probes while traffic succeeds
 					m.Observe(nil, rediserr.OK)
-					advance(time.Second / 2)
+					synctest.Sleep(time.Second / 2)
 				}
 				wantStateAfter(t, m, 30*time.Second, Up)
 				if !m.Status().Since.Equal(since) {
@@ -179,7 +179,7 @@ func TestMonitor_does_not_wait_for_its_spare_client_after_a_hang(t *testing.T) {
 		n.hangs.Clear()
 		wantStateAfter(t, m, 1300*time.Millisecond, Up)
 		_ = client.Close() // leaves the connections of the probes
-		advance(step)
+		synctest.Sleep(step)
 		if n.open() != 1 {
 			t.Errorf("got %d open connections after the recovery; want 1", n.open())
 		}
@@ -200,7 +200,7 @@ func TestMonitor_is_down_if_new_connections_are_denied_but_not_if_they_only_fail
 				m, _, n := monitorOnNetwork(t, isCluster, false, time.Millisecond)
 				for range 60 { // there are no probes while traffic succeeds
 					m.Observe(nil, rediserr.OK)
-					advance(time.Second / 2)
+					synctest.Sleep(time.Second / 2)
 				}
 				n.dialErr.Store(&cause)
 				m.Observe(cause, rediserr.Classify(t.Context(), cause))

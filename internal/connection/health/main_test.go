@@ -123,7 +123,7 @@ func (m *testMonitor) probesIn(d time.Duration, traffic func(*testMonitor)) int 
 	before := m.probeCount()
 	for range d / step {
 		traffic(m)
-		advance(step)
+		synctest.Sleep(step)
 	}
 	return m.probeCount() - before
 }
@@ -131,14 +131,8 @@ func (m *testMonitor) probesIn(d time.Duration, traffic func(*testMonitor)) int 
 func (m *testMonitor) awaitProbe() {
 	before := m.probeCount()
 	for m.probeCount() == before {
-		advance(step)
+		synctest.Sleep(step)
 	}
-}
-
-// advance advances the virtual time by d, and waits for all goroutines that become active until then.
-func advance(d time.Duration) {
-	<-time.After(d)
-	synctest.Wait()
 }
 
 func (m *testMonitor) want(t *testing.T, state State, reason rediserr.Reason) {
@@ -156,7 +150,7 @@ func (m *testMonitor) outage(t *testing.T, r result) {
 	t.Helper()
 	m.probesReturn(r)
 	m.commandFails()
-	advance(2 * retryEvery)
+	synctest.Sleep(2 * retryEvery)
 	m.want(t, Down, rediserr.ReasonOf(r.err))
 }
 

@@ -45,8 +45,7 @@ func TestPerServer_closes_the_client_of_a_node_that_has_left(t *testing.T) {
 			testinfra.Must(t, err)
 			master = "new"
 			cluster.ReloadState(t.Context())
-			<-time.After(40 * time.Second)
-			synctest.Wait()
+			synctest.Sleep(40 * time.Second)
 		}
 		if len(created) != 2 || !created[0].isClosed || created[1].isClosed {
 			t.Fatalf("got %d clients; want a closed one for the old node, and an open one for the new node", len(created))

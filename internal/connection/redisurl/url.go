@@ -159,9 +159,9 @@ type parts struct {
 
 func split(text string) (parts, error) {
 	var user, password string
-	if at := strings.LastIndexByte(text, '@'); at >= 0 { // split at the last @, because the password may contain one too
-		user, password, _ = strings.Cut(text[:at], ":")
-		text = text[at+1:]
+	if login, rest, ok := strings.CutLast(text, "@"); ok { // split at the last @, because the password may contain one too
+		user, password, _ = strings.Cut(login, ":")
+		text = rest
 	}
 	text, query, _ := strings.Cut(text, "?")
 	hosts, path, _ := strings.Cut(text, "/")

@@ -32,9 +32,9 @@ var (
 	// lossy loses replies and cuts pipelines, but no request overtakes an earlier one of its client.
 	lossy = network{breakShare: 0.05}
 	// rough also delays, reorders and repeats requests, and delivers some after their retry or release.
-	rough = network{breakShare: 0.005, Roughness: faultproxy.Roughness{
-		MaxDelay: 25 * time.Millisecond, LateShare: 0.04, RepeatShare: 0.3, MaxLateness: 80 * time.Millisecond,
-	}}
+	rough = network{
+		breakShare: 0.005, MaxDelay: 25 * time.Millisecond, LateShare: 0.04, RepeatShare: 0.3, MaxLateness: 80 * time.Millisecond,
+	}
 )
 
 // withoutRepeats returns the network in which the server gets only the copies of a request that the client has sent.

@@ -109,7 +109,7 @@ type Blocker struct {
 func (c Conditions) Blocker(w *notifier.Summary) (most Blocker) {
 	uses := usage.Of(w)
 	if len(uses) == 0 && w.QueueWithoutWorker != "" && w.Task != "" { // the events of version 0.5.0 name no task queue
-		uses = []usage.Use{{Key: usage.Key{Role: usage.Queued, Name: w.QueueWithoutWorker}, Task: w.Task, Since: w.TaskState.Since}}
+		uses = []usage.Use{{Role: usage.Queued, Name: w.QueueWithoutWorker, Task: w.Task, Since: w.TaskState.Since}}
 	}
 	var byID map[limits.ID]Blocker
 	for _, use := range uses {

@@ -13,7 +13,7 @@ import (
 
 func TestConditions_blame_no_worker_for_a_queue_limit_in_an_outage(t *testing.T) {
 	t.Parallel()
-	limited := limitadmin.Status{ID: limits.ID{Kind: limits.Queue, Name: "llm"}, Workers: make([]limitadmin.Worker, 1)}
+	limited := limitadmin.Status{Kind: limits.Queue, Name: "llm", Workers: make([]limitadmin.Worker, 1)}
 	for name, test := range map[string]struct {
 		queue   string
 		wasRead bool // the limits were read before the outage

@@ -15,10 +15,10 @@ import (
 // fullQueue returns the limit "models", whose 2 permits are in use and whose 120 waiting tasks start at 60 a minute.
 func fullQueue(change func(*Limit)) Limit {
 	values := limits.Values{Concurrency: 2}
-	l := Limit{Status: limitadmin.Status{
-		ID: limits.ID{Kind: limits.Queue, Name: "models"}, Base: values, Effective: values, StartsPerMinute: 60,
+	l := Limit{
+		Kind: limits.Queue, Name: "models", Base: values, Effective: values, StartsPerMinute: 60,
 		Workers: []limitadmin.Worker{{Process: "a/1", Base: values}}, Holders: make([]limitadmin.Holder, 2),
-	}}
+	}
 	l.addBacklog(limitadmin.Backlog{Count: 120})
 	change(&l)
 	return l

@@ -117,8 +117,7 @@ func TestEnd_makes_no_request_that_could_reach_the_next_attempt(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c, _, server := begin(t, options{startToClose: 5 * time.Second, scheduleToClose: time.Minute})
 				waitForRedis(c, 7010*time.Millisecond)
-				<-time.After(runsFor)
-				synctest.Wait()
+				synctest.Sleep(runsFor)
 				before := server.requests
 				waitForRedis(c, time.Millisecond) // the release of a lock
 				c.End(context.DeadlineExceeded)

@@ -90,8 +90,7 @@ func TestReport_undoes_the_pause_however_long_Temporal_is_unavailable(t *testing
 				t.Errorf("%s: the report took %v, which would delay a stop", name, took)
 			}
 
-			<-time.After(time.Until(s.returnsAt) + time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Until(s.returnsAt) + time.Minute)
 			if !slices.Equal(s.executed, test.want) || s.requests > 1200 {
 				t.Errorf("%s: got %q after %d requests; want %q, with a backoff", name, s.executed, s.requests, test.want)
 			}

@@ -98,7 +98,7 @@ type fleet struct {
 
 func newFleet(t *testing.T) *fleet {
 	t.Helper()
-	f := &fleet{t: t, world: world{closedAt: map[string]*timestamppb.Timestamp{}, errs: map[string]error{}}}
+	f := &fleet{t: t, closedAt: map[string]*timestamppb.Timestamp{}, errs: map[string]error{}}
 	for i := range fleetHolders {
 		g := hold.Grant{Permit: i + 1, Token: fmt.Sprint(i), At: time.Now().Add(-time.Hour).UnixMicro()}
 		f.holders = append(f.holders, hold.Holder{Grant: g, Run: hold.Run{NamespaceID: "own", RunID: g.Token}})

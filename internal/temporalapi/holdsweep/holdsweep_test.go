@@ -167,7 +167,7 @@ func TestSweeper_trusts_no_single_response(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				longAgo := time.Now().Add(-time.Hour)
 				w := &world{closedAt: map[string]*timestamppb.Timestamp{}, errs: map[string]error{"run": test.first}}
-				w.holders = []hold.Holder{{Grant: hold.Grant{Token: "a", At: longAgo.UnixMicro()}, Run: hold.Run{NamespaceID: "own", RunID: "run"}}}
+				w.holders = []hold.Holder{{Token: "a", At: longAgo.UnixMicro(), Run: hold.Run{NamespaceID: "own", RunID: "run"}}}
 				s := New(slog.New(slog.DiscardHandler), func(time.Duration) {})
 				s.Sweep(t.Context(), w, Waiter{Temporal: w}, Target{})
 

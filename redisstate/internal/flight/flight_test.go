@@ -238,8 +238,7 @@ func TestGroup_keeps_a_load_for_a_while_if_its_caller_will_retry(t *testing.T) {
 			_ = attempt(hanging)
 			synctest.Wait()
 		}
-		<-time.After(maxAbandonedAge)
-		synctest.Wait()
+		synctest.Sleep(maxAbandonedAge)
 		if hanging.running != 0 || hanging.mostRunning > 3 {
 			t.Errorf("%d loads still run, and %d ran at a time; want none, and at most 3", hanging.running, hanging.mostRunning)
 		}
@@ -312,8 +311,7 @@ func TestGroup_runs_one_extra_load_for_all_keys(t *testing.T) {
 		d := &database{takes: []time.Duration{forever}}
 		for i := range 1000 {
 			go func() { _, _ = g.Do(t.Context(), i%keys, d.query) }()
-			<-time.After(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			d.mu.Lock()
 			if d.running > keys+1 {
 				t.Errorf("%d loads run after %d s; want at most %d", d.running, i+1, keys+1)

@@ -8,17 +8,17 @@ import (
 )
 
 func lock(name, workflowID string, waits ...Wait) Hold {
-	return Hold{Name: Name{Resource: name}, WorkflowID: workflowID, Waits: waits}
+	return Hold{Resource: name, WorkflowID: workflowID, Waits: waits}
 }
 
 func permit(name string, number int, workflowID string, waits ...Wait) Hold {
-	return Hold{Name: Name{Resource: name, IsLimit: true}, Permit: number, WorkflowID: workflowID, Waits: waits}
+	return Hold{Resource: name, IsLimit: true, Permit: number, WorkflowID: workflowID, Waits: waits}
 }
 
-func forLock(name string) Wait { return Wait{Name: Name{Resource: name}} }
+func forLock(name string) Wait { return Wait{Resource: name} }
 
 func forLimit(name string, permits int) Wait {
-	return Wait{Name: Name{Resource: name, IsLimit: true}, Permits: permits, Highest: permits}
+	return Wait{Resource: name, IsLimit: true, Permits: permits, Highest: permits}
 }
 
 func workflowsOf(holds []Hold) string {
@@ -31,7 +31,7 @@ func workflowsOf(holds []Hold) string {
 
 func TestFind(t *testing.T) {
 	t.Parallel()
-	lowered := Wait{Name: Name{Resource: "n", IsLimit: true}, Permits: 2, Highest: 5}
+	lowered := Wait{Resource: "n", IsLimit: true, Permits: 2, Highest: 5}
 	for name, test := range map[string]struct {
 		holds []Hold
 		want  []string

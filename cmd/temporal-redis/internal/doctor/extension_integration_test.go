@@ -22,7 +22,6 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 
-	"github.com/compozy/temporal-redis/cmd/temporal-redis/internal/cli"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 )
@@ -133,7 +132,7 @@ func endingWith(t *testing.T, change change) change {
 // runCheck runs the check as the command does, and returns its finding.
 func (s *changedServer) runCheck(t *testing.T) finding {
 	t.Helper()
-	d := doctorCommand{Connection: cli.Connection{Timeout: time.Minute}}
+	d := doctorCommand{Timeout: time.Minute}
 	checkExtension(t.Context(), &d, s.client)
 	s.wantCleanEnd(t)
 	return d.findings[0]

@@ -35,7 +35,7 @@ type activityRequests struct {
 
 func requestsAbout(service workflowservice.WorkflowServiceClient, namespace string, run workflow.Execution, activityID string) activityRequests {
 	execution := &common.WorkflowExecution{WorkflowId: run.ID, RunId: run.RunID}
-	return activityRequests{Activity: activityapi.Activity{Service: service, Namespace: namespace, Execution: execution, ID: activityID}}
+	return activityRequests{Service: service, Namespace: namespace, Execution: execution, ID: activityID}
 }
 
 // extend sets the activity's timeouts to extendedTimeout.

@@ -277,7 +277,7 @@ func (c *changeCommand) readCandidates(ctx context.Context, plugin *worker.Plugi
 		return listed, nil
 	}
 	for _, account := range found {
-		listed = append(listed, limitadmin.Status{ID: worker.LimitID{Kind: worker.ProviderAccount, Name: account.Name}})
+		listed = append(listed, limitadmin.Status{Kind: worker.ProviderAccount, Name: account.Name})
 	}
 	return listed, err
 }

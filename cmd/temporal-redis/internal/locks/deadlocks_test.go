@@ -153,7 +153,7 @@ func TestDeadlockNotes_shorten_a_large_group_and_repeat_the_namespace(t *testing
 		wait := deadlock.Wait{Name: limit, Permits: permits, Highest: permits, Child: "child\n"}
 		holds = append(holds, deadlock.Hold{Name: limit, Permit: i + 1, WorkflowID: "parent\x1b", Waits: []deadlock.Wait{wait, wait}})
 	}
-	c := locksCommand{Connection: cli.Connection{TemporalNamespace: "shop"}}
+	c := locksCommand{TemporalNamespace: "shop"}
 	got := deadlockNotes(deadlock.Find(holds), c.releaseCommandFor)
 	const start = `probable deadlock: "parent\x1b" holds permit 1 of -it's and its child "child\n" waits for a permit of -it's; `
 	const end = `; --json marks 7 more. To end it: temporal-redis locks release --permit 1 --temporal-namespace shop -- '-it'\''s'` + "\n"
