@@ -11,6 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -106,6 +109,19 @@ func TestCheck_with_sentinels(t *testing.T) {
 			createUser(t, sentinel, "watcher", strings.Fields(rules)...)
 		}
 		must(t, inspectBriefly(t, redisstate.Options{URL: group.URL(), SentinelUsername: "watcher", SentinelPassword: "SECRET", ClientName: "named"}))
+	})
+	t.Run("lets a client of go-redis hear of failovers as that user", func(t *testing.T) {
+		sentinel := group.Sentinels()[0]
+		own := redis.NewFailoverClient(&redis.FailoverOptions{
+			MasterName: redistest.SentinelMaster, SentinelAddrs: []string{sentinel.Addr()},
+			SentinelUsername: "watcher", SentinelPassword: "SECRET", Password: "for-data",
+		})
+		defer own.Close()
+		must(t, own.Ping(t.Context()).Err())
+		control := sentinel.ControlClient(t)
+		testinfra.Eventually(t, "the client has subscribed to both of its channels", func() bool {
+			return strings.Contains(control.ClientList(t.Context()).Val(), " sub=2 ")
+		})
 	})
 	t.Run("says that a failover is about to start", func(t *testing.T) {
 		primary, err := group.Primary(t.Context())

@@ -82,7 +82,7 @@ var clusterRules = append(slices.Clone(workerRules), "+cluster|slots", "+command
 
 // sentinelRules are the ACL rules for sentinels in docs/acl.md.
 var sentinelRules = []string{
-	"on", ">watcher-secret", "resetchannels", "&+switch-master", "&+replica-reconf-done", "-@all",
+	"on", ">watcher-secret", "resetchannels", "&+switch-master", "&+slave-reconf-done", "-@all",
 	"+sentinel|get-master-addr-by-name", "+sentinel|sentinels", "+sentinel|master", "+subscribe", "+ping",
 }
 
