@@ -188,6 +188,9 @@ func (w *witness) firstID(task string, number int) int64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for len(w.ids[task]) < number {
+		if w.Failed() { // the event may never come
+			return 0
+		}
 		message, err := w.channel.ReceiveMessage(w.Context())
 		var ev notifier.Event
 		if err == nil {
