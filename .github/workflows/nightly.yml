@@ -25,7 +25,7 @@ jobs:
         with:
           go-version: "1.27"
           cache-dependency-path: "**/go.sum"
-      - uses: mamba-org/setup-micromamba@v2 # for the newest servers, and the linter
+      - uses: mamba-org/setup-micromamba@v2 # for the newest servers
       - name: Allow the user namespaces that Chromium's sandbox needs
         if: matrix.part == 'race'
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
