@@ -219,6 +219,8 @@ func (c *Conn) checkUsable(n NodeReport) error {
 		return unsuitable("it is a node of a Redis Cluster; use redis+cluster://host:port, or a redis.ClusterClient")
 	case n.Role == "slave" && c.kind == redisurl.Sentinel:
 		return unavailable("the server that the sentinels report as master is still a replica; a failover is in progress")
+	case n.Role == "slave" && c.kind == redisurl.Cluster:
+		return unavailable("the node that the cluster reports as a master has become a replica; a failover is in progress")
 	case n.Role == "slave":
 		return unsuitable("it is a replica and rejects writes (READONLY); " +
 			"set REDIS_URL to the primary, or to redis+sentinel://host:port/master so that the sentinels find it")

@@ -69,7 +69,8 @@ func TestInspect_finds_nothing_on_an_embedded_Redis(t *testing.T) {
 func TestInspect_rejects_a_replica(t *testing.T) {
 	t.Parallel()
 	for k, want := range map[redisurl.Kind]error{
-		redisurl.Standalone: ErrUnsuitable, redisurl.UnixSocket: ErrUnsuitable, redisurl.Sentinel: rediserr.ErrUnavailable,
+		redisurl.Standalone: ErrUnsuitable, redisurl.UnixSocket: ErrUnsuitable,
+		redisurl.Sentinel: rediserr.ErrUnavailable, redisurl.Cluster: rediserr.ErrUnavailable,
 	} {
 		err := (&Conn{kind: k}).checkUsable(NodeReport{Address: "h:1", Version: "7.0.0", Role: "slave"})
 		if !errors.Is(err, want) || !strings.Contains(err.Error(), "h:1") {
