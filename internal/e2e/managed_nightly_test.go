@@ -186,10 +186,14 @@ func TestAnIdleWorkerSendsFewCommands(t *testing.T) {
 			s.serveLockThenHold(t, new(atomic.Int64))
 			admin := server.ControlClient(t)
 			<-time.After(settle)
+			began := time.Now()
 			must(t, admin.ConfigResetStat(t.Context()).Err())
 			<-time.After(window)
 
-			perSecond := func(name string) float64 { return float64(statOf(t, admin, "Stats", name)) / window.Seconds() }
+			perSecond := func(name string) float64 {
+				count := statOf(t, admin, "Stats", name)
+				return float64(count) / time.Since(began).Seconds() // a busy machine prolongs the window
+			}
 			requests, commands := perSecond("total_reads_processed"), perSecond("total_commands_processed")
 			t.Logf("%.1f requests a second, %.1f commands with those inside scripts", requests, commands)
 			if commands > test.most {
