@@ -140,6 +140,22 @@ func TestOverview_tells_of_an_outage_and_catches_up_after_it(t *testing.T) {
 	testinfra.Eventually(t, "the outage is over", func() bool { return o.Outage() == Outage{} })
 }
 
+func TestOverview_soon_finds_a_workflow_that_has_started_just_before_it_subscribed(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	f.hub.listEvery = time.Hour
+	f.publish("w", begins)
+	space := f.hub.log.space
+	testinfra.Eventually(t, "the workflow is in the index", func() bool { return f.redis.Del(space.Active()) })
+	f.redis.Server().SetPreHook(func(_ *server.Peer, command string, args ...string) bool {
+		if command == "ZRANGE" && args[0] == space.Failed() { // the overview has just read the active workflows
+			_, _ = f.redis.ZAdd(space.Active(), float64(time.Now().UnixMilli()), "w")
+		}
+		return false
+	})
+	f.waitFor(f.open(OverviewOptions{}), map[string]string{"w": "RUNNING "})
+}
+
 func TestOverview_polls_if_it_may_not_subscribe_to_patterns(t *testing.T) {
 	t.Parallel()
 	f := newOverviewTest(t)
