@@ -171,7 +171,7 @@ func TestEventsHaveTheErrorThatAnInterceptorOfTheClientReturnsForALocalActivity(
 	s := newSetupOn(t, false, client.Options{Interceptors: []interceptor.ClientInterceptor{&aroundActivities{call: redact}}}, &o)
 	s.serveHolds(t, o, decline, runLocally)
 	got := fmt.Sprint(s.events(ctx, t, s.start(ctx, t, runLocally).GetID()))
-	if strings.Contains(got, "4111") || !strings.Contains(got, "card X is declined") {
+	if strings.Contains(got, "card 4111") || !strings.Contains(got, "card X is declined") { // ids and times can have those digits
 		t.Errorf("got %s; want only the redacted error", got)
 	}
 }
