@@ -43,6 +43,24 @@ func (f *overviewTest) publish(workflowID string, events ...Event) {
 	mustFlush(f.t, f.publisher)
 }
 
+// startUnlisted starts a workflow, as if its publisher had not written the index yet.
+func (f *overviewTest) startUnlisted(workflowID string) {
+	f.t.Helper()
+	f.publish(workflowID, begins)
+	testinfra.Eventually(f.t, "the workflow is in the index", func() bool { return f.redis.Del(f.hub.log.space.Active()) })
+}
+
+// listAfterNextRead adds a workflow to the index just too late for the next read.
+func (f *overviewTest) listAfterNextRead(workflowID string) {
+	space := f.hub.log.space
+	f.redis.Server().SetPreHook(func(_ *server.Peer, command string, args ...string) bool {
+		if command == "ZRANGE" && args[0] == space.Ended() { // the active workflows are read first
+			_, _ = f.redis.ZAdd(space.Active(), float64(time.Now().UnixMilli()), workflowID)
+		}
+		return false
+	})
+}
+
 // open returns an overview that has read all workflows.
 func (f *overviewTest) open(options OverviewOptions) *Overview {
 	f.t.Helper()
@@ -144,16 +162,24 @@ func TestOverview_soon_finds_a_workflow_that_has_started_just_before_it_subscrib
 	t.Parallel()
 	f := newOverviewTest(t)
 	f.hub.listEvery = time.Hour
-	f.publish("w", begins)
-	space := f.hub.log.space
-	testinfra.Eventually(t, "the workflow is in the index", func() bool { return f.redis.Del(space.Active()) })
-	f.redis.Server().SetPreHook(func(_ *server.Peer, command string, args ...string) bool {
-		if command == "ZRANGE" && args[0] == space.Failed() { // the overview has just read the active workflows
-			_, _ = f.redis.ZAdd(space.Active(), float64(time.Now().UnixMilli()), "w")
-		}
-		return false
-	})
+	f.startUnlisted("w")
+	f.listAfterNextRead("w")
 	f.waitFor(f.open(OverviewOptions{}), map[string]string{"w": "RUNNING "})
+}
+
+func TestOverview_soon_finds_a_workflow_whose_first_message_it_has_dropped(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	f.hub.listEvery = time.Hour
+	f.startUnlisted("w")
+	f.startUnlisted("last")
+	f.listAfterNextRead("last")
+	o := f.open(OverviewOptions{})
+	f.waitFor(o, map[string]string{"last": "RUNNING "}) // no further comparison is pending, unless the subscription was slow
+
+	f.listAfterNextRead("w")
+	signal(o.overflow)
+	f.waitFor(o, map[string]string{"last": "RUNNING ", "w": "RUNNING "})
 }
 
 func TestOverview_polls_if_it_may_not_subscribe_to_patterns(t *testing.T) {

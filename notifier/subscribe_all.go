@@ -46,6 +46,7 @@ type All struct {
 	listed    time.Time            // when the last successful read of the index began
 	workflows map[string]*followed // by workflow id
 	postponed postponedIDs
+	listAgain *time.Timer // requests a read of the index
 }
 
 // followed is a workflow id that has, or had, a subscription of its own.
@@ -76,6 +77,7 @@ func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.
 		postponed: postponedIDs{limit: maxPostponed, has: make(map[string]bool)},
 	}
 	a.ids = newFollower(a.ctx, h)
+	a.listAgain = time.AfterFunc(listEvery, a.ids.requestRead)
 	return a
 }
 
@@ -83,6 +85,7 @@ func newAll(ctx context.Context, h *Hub, settings subscribeSettings, began time.
 func (a *All) run() {
 	defer close(a.out)
 	defer a.running.Wait()
+	defer a.listAgain.Stop()
 	if a.hub.options.Sharded { // patterns do not match sharded channels, so only listings find new ids
 		a.ids.postState(nil) // there is no subscription to wait for
 		a.ids.run(a.hub.options.CheckEvery, a.update)
@@ -105,6 +108,9 @@ func (a *All) update(m mail) error {
 		err = a.reportDeleted(m)
 		if err == nil {
 			err = a.list()
+		}
+		if m.cutOff { // a workflow whose first message was missed may not be in the index yet
+			a.listAgain.Reset(a.hub.options.CheckEvery)
 		}
 	}
 

@@ -1,6 +1,7 @@
 package notifier
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime"
@@ -80,6 +81,22 @@ func TestSubscribeAll_finds_workflows_without_notifications(t *testing.T) {
 		if ev := nextOfAll(t, all); ev.WorkflowID != "brief" || ev.Status != want {
 			t.Errorf("got %+v; want %s", ev, want)
 		}
+	}
+}
+
+func TestSubscribeAll_soon_finds_a_workflow_that_has_started_just_before_it_subscribed(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	f.startUnlisted("w")
+	f.listAfterNextRead("w")
+	ctx, cancel := context.WithTimeout(t.Context(), listEvery/3)
+	defer cancel()
+	all, err := f.hub.SubscribeAll(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if ev := nextOfAll(t, all); ev.WorkflowID != "w" {
+		t.Errorf("got %+v, and the error %v; want an event of w", ev, all.Err())
 	}
 }
 
