@@ -125,7 +125,7 @@ func TestDoctor_warns_of_encrypted_histories_without_keys(t *testing.T) {
 		"compressed":           {event: started(with("encoding", "binary/zlib")), want: statusOK, text: "2 workflows"},
 		"a message's type":     {event: started(with("messageType", "crypto.Order")), want: statusOK},
 		"plaintext accepted":   {event: started(encrypted), keys: "none", want: noFinding},
-		"another task queue":   {event: started(encrypted), queue: "other", want: statusOK, text: "0 workflows"},
+		"another task queue":   {event: started(encrypted), queue: "other", want: noFinding},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -142,4 +142,13 @@ func TestDoctor_says_if_it_cannot_read_histories(t *testing.T) {
 	server := serveStub(t, withHistory{err: grpcstatus.Error(codes.PermissionDenied, "Request unauthorized.")})
 	_, found := runDoctor(t, map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}, "--temporal", server)
 	wantFinding(t, found, "temporal unknown", statusWarn, "whether histories are encrypted")
+}
+
+func TestDoctor_says_if_it_finds_no_histories(t *testing.T) {
+	t.Parallel()
+	env := map[string]string{"REDIS_URL": "redis://" + miniredis.RunT(t).Addr()}
+	_, _, errs := runCLI(t, env, "doctor", "--temporal", serveStub(t, withHistory{}), "--task-queue=other")
+	if !strings.Contains(errs, "note: not checked: whether histories are encrypted; found no workflows") {
+		t.Errorf("got the errors %q; want a note that the histories were not checked", errs)
+	}
 }

@@ -138,10 +138,15 @@ func (d *doctorCommand) addUnchecked(deployment, subject, remedy string) {
 	}
 }
 
-// noteForAdministrator notes that a check was skipped, because it needs a permission which workers should not have. It
-// adds no warning, because every correct deployment would get that warning.
+// noteForAdministrator notes that a check was skipped, because it needs a permission which workers should not have.
 func (d *doctorCommand) noteForAdministrator(subject, permission string) {
-	note := "note: not checked: " + subject + "; unless Redis is managed, run doctor once as an administrator (" + permission + ")"
+	d.noteUnchecked(subject, "unless Redis is managed, run doctor once as an administrator ("+permission+")")
+}
+
+// noteUnchecked notes that subject was not checked. It adds no warning, so it is for causes that correct deployments
+// have too.
+func (d *doctorCommand) noteUnchecked(subject, remedy string) {
+	note := "note: not checked: " + subject + "; " + remedy
 	if !slices.Contains(d.notes, note) {
 		d.notes = append(d.notes, note)
 	}

@@ -40,6 +40,10 @@ func checkEncryption(ctx context.Context, d *doctorCommand, service workflowserv
 		d.addUnchecked("temporal", subject, fmt.Sprint("ListWorkflowExecutions failed: ", err))
 		return
 	}
+	if len(listed.GetExecutions()) == 0 {
+		d.noteUnchecked(subject, "found no workflows, so run doctor again once there are some")
+		return
+	}
 
 	for _, run := range listed.GetExecutions() {
 		start, err := service.GetWorkflowExecutionHistory(ctx, &workflowservice.GetWorkflowExecutionHistoryRequest{
