@@ -17,10 +17,20 @@ import (
 
 // Cache keeps values of type V. It is safe for concurrent use.
 type Cache[V Sized] struct {
-	entries *otter.Cache[Key, V]
+	entries entries[V]
 	off     bool // the cache is disabled
 	hits    prometheus.Counter
 	misses  prometheus.Counter
+}
+
+// entries is an otter.Cache. With that type in a field, Go would compile otter's 800 generic functions again in each
+// package that uses the plugin.
+type entries[V any] interface {
+	GetIfPresent(key Key) (value V, found bool)
+	Set(key Key, value V) (V, bool)
+	Invalidate(key Key) (V, bool)
+	InvalidateAll()
+	StopAllGoroutines() bool
 }
 
 // Sized is a config that knows the length of its JSON in bytes.

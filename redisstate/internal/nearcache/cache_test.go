@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/maypok86/otter/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/compozy/temporal-redis/internal/telemetry"
@@ -39,8 +40,9 @@ func TestCache_stays_within_its_size(t *testing.T) {
 	for i := range 200 {
 		c.Add(Key{fmt.Sprint(i), "digest"}, config(4000))
 	}
-	c.entries.CleanUp()
-	if kept := c.entries.WeightedSize(); kept > maxBytes || kept == 0 {
+	entries := c.entries.(*otter.Cache[Key, config])
+	entries.CleanUp()
+	if kept := entries.WeightedSize(); kept > maxBytes || kept == 0 {
 		t.Fatalf("got %d bytes; want 1 to %d", kept, maxBytes)
 	}
 }
