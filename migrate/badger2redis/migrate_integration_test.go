@@ -66,6 +66,7 @@ func TestMigrate_reads_stores_of_the_Badger_version_of_Compozy(t *testing.T) {
 	dir := t.TempDir()
 	writer := exec.CommandContext(t.Context(), "go", "run", "./internal/oldstore", dir)
 	writer.Dir = "../../bench"
+	writer.Env = append(writer.Environ(), "GOWORK=off") // a workspace would select the newer Badger of this module
 	writer.Stdin = bytes.NewReader(input)
 	if out, err := writer.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
