@@ -40,9 +40,10 @@ func (e exclusion) run(t *trial) {
 	}
 	operator := e.openProcess(t, addrs)
 	// A late request can be revoked only by a master that knows the scripts.
-	warmUp, err := operator.Acquire(t.Context(), "warm-up", locking.WithTTL(time.Hour))
-	must(t, err)
-	must(t, warmUp.Release(t.Context()))
+	testinfra.Eventually(t, "the masters have run the scripts", func() bool { // a starved process can miss the timeout of a request
+		warmUp, err := operator.Acquire(t.Context(), "warm-up", locking.WithTTL(time.Hour))
+		return err == nil && warmUp.Release(t.Context()) == nil
+	})
 	var processes []*process
 	for i := range max(e.permits, 1) + 3 {
 		processes = append(processes, e.openProcess(t, addrs))
