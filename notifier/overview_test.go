@@ -182,6 +182,16 @@ func TestOverview_soon_finds_a_workflow_whose_first_message_it_has_dropped(t *te
 	f.waitFor(o, map[string]string{"last": "RUNNING ", "w": "RUNNING "})
 }
 
+func TestOverview_notices_that_it_drops_a_message(t *testing.T) {
+	t.Parallel()
+	f := newOverviewTest(t)
+	o := &Overview{hub: f.hub, lostChanged: make(chan struct{}, 1), overflow: make(chan struct{}, 1)} // has no room for messages
+	defer o.subscribe()()
+	testinfra.Eventually(t, "the overview has subscribed", func() bool { return o.reconnects.Load() > 0 })
+	f.publish("w", begins)
+	testinfra.Eventually(t, "the overflow is signaled", func() bool { return len(o.overflow) == 1 })
+}
+
 func TestOverview_polls_if_it_may_not_subscribe_to_patterns(t *testing.T) {
 	t.Parallel()
 	f := newOverviewTest(t)

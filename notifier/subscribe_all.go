@@ -109,7 +109,7 @@ func (a *All) update(m mail) error {
 		if err == nil {
 			err = a.list()
 		}
-		if m.cutOff { // a workflow whose first message was missed may not be in the index yet
+		if err == nil && m.cutOff { // a workflow whose first message was missed may not be in the index yet
 			a.listAgain.Reset(a.hub.options.CheckEvery)
 		}
 	}

@@ -69,7 +69,8 @@ func TestSubscribeAll_finds_workflows_without_notifications(t *testing.T) {
 	server, direct := embedded(t)
 	proxy := faultproxy.Start(t, server.Addr())
 	p := openPublisher(t, direct, PublisherOptions{})
-	h := openHub(t, through(t, proxy, nil), SubscriberOptions{ProbeEvery: 100 * time.Millisecond, Timeout: 500 * time.Millisecond})
+	options := SubscriberOptions{CheckEvery: time.Hour, ProbeEvery: 100 * time.Millisecond, Timeout: 500 * time.Millisecond}
+	h := openHub(t, through(t, proxy, nil), options)
 	all, err := h.SubscribeAll(t.Context())
 	if err != nil {
 		t.Fatal(err)
