@@ -40,10 +40,7 @@ func (e exclusion) run(t *trial) {
 	}
 	operator := e.openProcess(t, addrs)
 	// A late request can be revoked only by a master that knows the scripts.
-	testinfra.Eventually(t, "the masters have run the scripts", func() bool { // a starved process can miss the timeout of a request
-		warmUp, err := operator.Acquire(t.Context(), "warm-up", locking.WithTTL(time.Hour))
-		return err == nil && warmUp.Release(t.Context()) == nil
-	})
+	warmUp(t, operator)
 	var processes []*process
 	for i := range max(e.permits, 1) + 3 {
 		processes = append(processes, e.openProcess(t, addrs))
@@ -129,6 +126,22 @@ func (e exclusion) openProcess(t *trial, addrs []string) *process {
 	must(t, err)
 	t.Cleanup(func() { _ = p.Close(context.Background()) })
 	return p
+}
+
+// warmUp acquires and releases a lock. It allows for a starved process, which can miss the timeout of a request.
+func warmUp(t *trial, p *process) {
+	testinfra.Eventually(t, "the masters respond in time", func() bool {
+		lease, err := p.Acquire(t.Context(), "warm-up", locking.WithTTL(time.Hour))
+		if err == nil {
+			err = lease.Release(t.Context())
+		}
+		if errors.Is(err, locking.ErrUnavailable) || errors.Is(err, locking.ErrNotAcquired) { // the latter until a late release is done
+			t.Log(err)
+			return false
+		}
+		must(t, err)
+		return true
+	})
 }
 
 // acquireHighest acquires the highest permit of a limit.
