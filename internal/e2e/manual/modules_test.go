@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A different version of a library such as golang.org/x/net makes `make test` compile gRPC and Temporal's SDK again,
-// which takes minutes.
+// The workspace of `make test` selects the highest version of each library. If another module required a newer one, the
+// tests would not run on the version that users get. And after `make demo`, they would compile Temporal's SDK again.
 func TestModulesOfMakeTestRequireTheSameVersionsAsTheRoot(t *testing.T) {
 	t.Parallel()
 	ofRoot := requirements(t, ".")
