@@ -101,6 +101,22 @@ func TestSubscribeAll_soon_finds_a_workflow_that_has_started_just_before_it_subs
 	}
 }
 
+// During an outage, only the follower's backoff decides when the index is read again.
+func TestSubscribeAll_schedules_no_second_read_after_a_failed_one(t *testing.T) {
+	t.Parallel()
+	server, client := embedded(t)
+	h := openHub(t, client, SubscriberOptions{CheckEvery: time.Hour})
+	all := newAll(t.Context(), h, h.settingsOf(nil), time.Now())
+	all.listAgain.Stop()
+	server.SetError("ERR as planned")
+	if err := all.update(mail{subscribed: true, mustRead: true, cutOff: true}); err == nil {
+		t.Fatal("got no error; want that of the read")
+	}
+	if all.listAgain.Stop() {
+		t.Error("a second read is scheduled")
+	}
+}
+
 // For an id that was used before the subscription began, old events are delivered as a snapshot and new
 // ones one by one.
 func TestSubscribeAll_delivers_old_events_as_a_snapshot(t *testing.T) {
