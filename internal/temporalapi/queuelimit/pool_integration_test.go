@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/redis/go-redis/v9"
+	"go.temporal.io/api/enums/v1"
 	"go.temporal.io/sdk/worker"
 
 	"github.com/compozy/temporal-redis/internal/limits"
@@ -121,7 +122,12 @@ func TestIdle_worker_releases_its_permits_and_keeps_its_polls(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 2, redistest.Shared(t))
 	f.startWorker(f.id.Name+"-idle", worker.Options{})
-	f.await("the idle worker has all permits", func() bool { return f.permitsHeld() == 2 })
+	// A poll opens with a permit. It keeps that for only a second, so a slow test would not see it in Redis.
+	f.await("the idle worker polls", func() bool {
+		queue, err := f.temporal.DescribeTaskQueue(f.Context(), f.id.Name+"-idle", enums.TASK_QUEUE_TYPE_ACTIVITY)
+		f.must(err)
+		return len(queue.GetPollers()) > 0
+	})
 	f.startWorkers(1)
 	f.await("all polls are idle", func() bool { return f.permitsHeld() == 0 })
 	complete := f.schedule(10)
