@@ -169,6 +169,19 @@ func infoOf(slot *worker.SlotPermit) worker.SlotReleaseInfo {
 	return slotinfo.New(nil, slot, slotinfo.TaskProcessed)
 }
 
+func TestFirst_poll_of_a_worker_has_a_permit(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, 1, redistest.Shared(t))
+	var permit *queuelimit.Permit
+	f.await("a new worker's poll has a permit", func() bool { // after a stall of a second, the poll has released it
+		m := f.newPool(1)
+		f.reserve(m)
+		permit = m.TryClaim(queuelimit.Task{})
+		return permit != nil
+	})
+	permit.Release()
+}
+
 func TestPoll_without_a_permit_keeps_its_worker_from_opening_another(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 5, redistest.Shared(t))
