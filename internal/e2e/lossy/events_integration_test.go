@@ -50,8 +50,11 @@ func (d delivery) run(t *trial) {
 	resumeEvery := 25 * lengthFactor // each new subscription reads the whole log
 	subscribers := []*subscriber{d.subscribe(t, addr, witness, math.MaxInt), d.subscribe(t, addr, witness, resumeEvery)}
 	t.run()
+	ctx, cancel := context.WithTimeout(t.Context(), catchUpWithin)
+	defer cancel()
 	for _, s := range subscribers {
-		s.waitFor(want)
+		testinfra.EventuallyContext(ctx, t, "the last events have arrived", func() bool { return maps.Equal(s.received(), want) },
+			func() string { return fmt.Sprintf("got %v; want %v", s.received(), want) })
 	}
 	d.checkStates(t, addr, want)
 }
@@ -75,7 +78,7 @@ func (delivery) checkStates(t *trial, addr string, want map[string]int) {
 // subscribe starts a subscriber that resumes with a new subscription whenever it has received so many events.
 func (d delivery) subscribe(t *trial, addr string, w *witness, resumeEvery int) *subscriber {
 	// A subscription decodes the whole log before it begins. With the race detector, that can take over the default of 5 s.
-	hub, err := notifier.NewSubscriber(t.connect(addr), notifier.SubscriberOptions{ConnectTimeout: time.Minute})
+	hub, err := notifier.NewSubscriber(t.connect(addr), notifier.SubscriberOptions{ConnectTimeout: catchUpWithin / 5})
 	must(t, err)
 	s := &subscriber{trial: t, delivery: d, witness: w, numbers: make(map[string]int)}
 	var reading sync.WaitGroup
@@ -157,15 +160,6 @@ func (s *subscriber) check(ev notifier.Event) {
 func (s *subscriber) wasInGap(task string, number int) bool {
 	id := s.witness.firstID(task, number)
 	return id != 0 && id < s.gapEnd
-}
-
-// waitFor waits until the last events have arrived. The timeout applies to each further event, because a subscriber
-// that has fallen behind still has many subscriptions to open.
-func (s *subscriber) waitFor(last map[string]int) {
-	for got := s.received(); !maps.Equal(got, last); got = s.received() {
-		testinfra.Eventually(s, "another event has arrived", func() bool { return !maps.Equal(s.received(), got) },
-			func() string { return fmt.Sprintf("got %v; want %v", got, last) })
-	}
 }
 
 func (s *subscriber) received() map[string]int {

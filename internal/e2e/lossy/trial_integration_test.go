@@ -48,6 +48,8 @@ var (
 	lengthFactor = 1
 	// roughFor is for how long the workloads on the rough network are run again, with new faults.
 	roughFor time.Duration
+	// catchUpWithin is how long subscribers may take to get the last events, once the faults have ended.
+	catchUpWithin = time.Minute
 )
 
 var must = testinfra.Must

@@ -4,4 +4,4 @@ package lossy
 
 import "time"
 
-func init() { lengthFactor, roughFor = 20, 10*time.Minute }
+func init() { lengthFactor, roughFor, catchUpWithin = 20, 10*time.Minute, 5*time.Minute }
