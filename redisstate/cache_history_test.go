@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
 // history checks that reads return no state from before a change that had returned.
@@ -130,38 +132,51 @@ type fault struct {
 	losesWrites bool
 }
 
+// How many changes each writer makes: in all, before the pause, and between two faults. The pause must precede the first fault.
+const allChanges, changesBeforePause, changesPerFault = 200, 40, 50
+
 // run lets writers and readers use the caches concurrently.
 func (h *history) run(f fault) {
-	const writers, readers = 4, 6
-	const writerSeed, readerSeed = 1, 2
-	var writing, reading sync.WaitGroup
+	const readers, readerSeed = 6, 2
+	var reading sync.WaitGroup
+	defer reading.Wait()
 	var done atomic.Bool
-	for n := range uint64(writers) {
-		writing.Go(func() { h.keepChanging(rand.New(rand.NewPCG(writerSeed, n)), f) })
-	}
+	defer done.Store(true)
 	for n := range uint64(readers) {
 		reading.Go(func() { h.keepReading(rand.New(rand.NewPCG(readerSeed, n)), &done) })
 	}
-	writing.Wait()
-	h.late.Wait()
-	done.Store(true)
-	reading.Wait()
 
-	var hits float64
+	// A read hits only between changes, and a fault or a late commit can leave a state marked until the run ends.
+	// So the writers pause before those, to show that the caches are in use.
+	h.runWriters(0, changesBeforePause, f)
+	before := h.hits()
+	testinfra.Eventually(h.t, "a read hits after the first changes", func() bool { return h.hits() > before })
+	h.runWriters(changesBeforePause, allChanges, f)
+	h.late.Wait()
+}
+
+func (h *history) hits() (sum float64) {
 	for _, c := range h.caches {
-		hits += hitsOf(c)
+		sum += hitsOf(c)
 	}
-	if hits == 0 {
-		h.t.Error("got no hits; want some")
+	return sum
+}
+
+// runWriters lets concurrent writers make their changes with the numbers in [from, to).
+func (h *history) runWriters(from, to uint64, f fault) {
+	const writers = 4
+	var writing sync.WaitGroup
+	for n := range uint64(writers) {
+		writing.Go(func() { h.keepChanging(rand.New(rand.NewPCG(from, n)), from, to, f) })
 	}
+	writing.Wait()
 }
 
 // keepChanging makes random changes, and injects the fault now and then.
-func (h *history) keepChanging(random *rand.Rand, f fault) {
-	const changes, changesPerFault = 200, 50
-	for i := range changes {
+func (h *history) keepChanging(random *rand.Rand, from, to uint64, f fault) {
+	for i := from; i < to; i++ {
 		kind := pick(random, []changeKind{invalidated, changed, rolledBack})
-		nearTheEnd := i > changes*9/10 // earlier, a late commit would leave nothing cached to test
+		nearTheEnd := i > allChanges*9/10 // earlier, a late commit would leave nothing cached to test
 		if !f.losesWrites && nearTheEnd && random.IntN(4) == 0 {
 			kind = committedLate
 		}
