@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,7 +41,9 @@ func (ms *masters) isDown(ctx context.Context, key string) bool {
 	cancel()
 	client, err := ms.cluster.MasterForKey(noIO, key)
 	if err != nil {
-		return false
+		// A client that reads CLUSTER SHARDS does not return a master that the Cluster reports as failed. This error also
+		// makes the client reload its slot map, so it notices when the master is back.
+		return errors.Is(err, redis.ErrClusterTopologyUnhealthy)
 	}
 	found, isWatched := ms.watched.LoadOrStore(client, new(watchedMaster))
 	master, _ := found.(*watchedMaster)

@@ -94,3 +94,24 @@ func TestMonitor_probes_a_Cluster_once_a_second_while_some_commands_reach_their_
 		})
 	}
 }
+
+// A program's own client reads the health of the masters from CLUSTER SHARDS.
+func TestMasters_are_down_if_the_Cluster_reports_them_as_failed(t *testing.T) {
+	t.Parallel()
+	const onFailed, onOnline = "b", "a"
+	cluster := redistest.ClientOfShards(t, func() []redis.ClusterShard {
+		return []redis.ClusterShard{
+			redistest.Shard("first", "fail", redis.SlotRange{End: 8000}), redistest.Shard("second", "online", redis.SlotRange{Start: 8001, End: 16383}),
+		}
+	})
+	ms := &masters{cluster: cluster, key: &writtenKey{space: testOptions(t).Space}, isUp: func() bool { return false }}
+	if ms.isDown(t.Context(), onFailed) {
+		t.Error("a master counts as down before the client has a slot map")
+	}
+	if _, err := cluster.MasterForKey(t.Context(), onOnline); err != nil { // loads the slot map
+		t.Fatal(err)
+	}
+	if !ms.isDown(t.Context(), onFailed) {
+		t.Error("the failed master does not count as down")
+	}
+}
