@@ -15,6 +15,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/locklist"
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
@@ -131,7 +132,7 @@ func (q *quorum) visitMaster(ctx context.Context, i int, visit visitor) error {
 	if !isCluster {
 		return visit(ctx, i, client)
 	}
-	return cluster.ForEachMaster(ctx, func(ctx context.Context, server *redis.Client) error { return visit(ctx, i, server) })
+	return slotmap.ForEachMaster(ctx, cluster, func(ctx context.Context, server *redis.Client) error { return visit(ctx, i, server) })
 }
 
 func (q *quorum) lock(c claim) lock {

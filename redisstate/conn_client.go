@@ -7,6 +7,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/redisurl"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 )
 
 type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -64,5 +65,5 @@ func eachMaster(ctx context.Context, client redis.UniversalClient, do func(conte
 	if !ok {
 		return do(ctx, client)
 	}
-	return cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error { return do(ctx, master) })
+	return slotmap.ForEachMaster(ctx, cluster, func(ctx context.Context, master *redis.Client) error { return do(ctx, master) })
 }

@@ -211,3 +211,29 @@ func awaitLog(log *telemetrytest.Log, line string) {
 		<-time.After(time.Millisecond)
 	}
 }
+
+// Unlike the plugin's clients, a program's own client reads CLUSTER SHARDS, in which Redis 7.0 still has the dead master.
+func TestOwn_Cluster_client_is_healthy_and_scans_after_a_failover(t *testing.T) {
+	t.Parallel()
+	ctx, deployment := t.Context(), redistest.StartCluster(t)
+	options := &redis.ClusterOptions{ContextTimeoutEnabled: true}
+	for _, node := range deployment.Nodes() {
+		options.Addrs = append(options.Addrs, node.Addr())
+	}
+	client := redis.NewClusterClient(options)
+	t.Cleanup(func() { _ = client.Close() })
+	store := newStore(t, client)
+	_, err := store.Set(ctx, redisstate.Entry{ID: "a", Value: 1})
+	must(t, err)
+	must(t, deployment.Settle(ctx))
+	_, _, err = deployment.KillMaster(ctx, 0)
+	must(t, err)
+
+	conn, _ := newConn(t, redisstate.Options{Client: client})
+	conn.Health().Start()
+	testinfra.Eventually(t, "Redis is up", func() bool { return conn.Health().Status().State == redisstate.HealthUp })
+	testinfra.Eventually(t, "a scan finds the config", func() bool {
+		count, err := store.Count(ctx, redisstate.Scope{})
+		return err == nil && count == 1
+	})
+}

@@ -3,6 +3,7 @@
 //	redisurl   parses REDIS_URL
 //	redisdial  opens connections, with or without TLS
 //	sentinel   finds the master behind sentinels, and disconnects from a replaced one
+//	slotmap    finds the masters of a Cluster
 //	batch      sends several commands in one round trip
 //	bus        shares one pub/sub connection among listeners
 //	redishook  records spans, durations and slow operations

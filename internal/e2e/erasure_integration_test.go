@@ -24,6 +24,7 @@ import (
 
 	temporalredis "github.com/compozy/temporal-redis"
 	"github.com/compozy/temporal-redis/activities"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -213,7 +214,7 @@ func dumpOf(ctx context.Context, t *testing.T, s *setup) map[string]string {
 	must(t, err)
 	var mu sync.Mutex
 	all := make(map[string]string)
-	must(t, cluster.(*redis.ClusterClient).ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+	must(t, slotmap.ForEachMaster(ctx, cluster.(*redis.ClusterClient), func(ctx context.Context, master *redis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
 		keys, err := master.Keys(ctx, "*").Result()

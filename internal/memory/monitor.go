@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/backoff"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/telemetry"
 )
 
@@ -144,7 +145,7 @@ func (m *Monitor) listMasters() (map[string]redis.UniversalClient, error) {
 	defer cancel()
 	var mu sync.Mutex // ForEachMaster calls the function concurrently
 	clients := make(map[string]redis.UniversalClient)
-	err := cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
+	err := slotmap.ForEachMaster(ctx, cluster, func(_ context.Context, master *redis.Client) error {
 		mu.Lock()
 		defer mu.Unlock()
 		clients[master.Options().Addr] = master

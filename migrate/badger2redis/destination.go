@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/envelope"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/memory"
@@ -91,7 +92,7 @@ func (d *destination) readMemory(ctx context.Context) (map[string]memory.Usage, 
 	if !isCluster {
 		return usages, read(ctx, d.conn.Endpoint(), d.conn.Client())
 	}
-	return usages, cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+	return usages, slotmap.ForEachMaster(ctx, cluster, func(ctx context.Context, master *redis.Client) error {
 		return read(ctx, master.Options().Addr, master)
 	})
 }

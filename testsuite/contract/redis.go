@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/testinfra"
 )
 
@@ -56,7 +57,7 @@ func (r redisKeys) forEachKey(tb testing.TB, do func(ctx context.Context, key st
 		must(tb, scan(tb.Context(), r.client))
 		return
 	}
-	err := cluster.ForEachMaster(tb.Context(), func(ctx context.Context, server *redis.Client) error { return scan(ctx, server) })
+	err := slotmap.ForEachMaster(tb.Context(), cluster, func(ctx context.Context, server *redis.Client) error { return scan(ctx, server) })
 	must(tb, err)
 }
 

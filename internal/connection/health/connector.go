@@ -8,6 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 )
 
 // maxConnectTime bounds one try of a connector whose client has very long timeouts. An application's client obeys this
@@ -67,7 +68,7 @@ func (c *connector) connect(ctx context.Context) result {
 	_ = c.key.write(ctx, cluster)
 
 	var someMasterResponds atomic.Bool
-	err := cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+	err := slotmap.ForEachMaster(ctx, cluster, func(ctx context.Context, master *redis.Client) error {
 		err := unlessReply(c.key.writeTo(ctx, cluster, master))
 		if err == nil {
 			someMasterResponds.Store(true)

@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
@@ -84,7 +85,7 @@ func forEachMaster(ctx context.Context, cluster *redis.ClusterClient, f func(mas
 		mu        sync.Mutex
 		addresses []string
 	)
-	err = cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
+	err = slotmap.ForEachMaster(ctx, cluster, func(_ context.Context, master *redis.Client) error {
 		err := f(master)
 		if err != nil {
 			mu.Lock()

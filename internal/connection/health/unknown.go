@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 )
 
 // ClassifyUnknownReplies adds a hook to client that sends a probe when a command gets an unrecognized error reply. If
@@ -115,7 +116,7 @@ func (h *unknownReplies) probe(ctx context.Context) error {
 	if err != nil || !isCluster {
 		return err
 	}
-	return cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+	return slotmap.ForEachMaster(ctx, cluster, func(ctx context.Context, master *redis.Client) error {
 		if err := h.key.writeTo(ctx, cluster, master); rediserr.ReasonOf(err) == rediserr.ReasonRefused {
 			return err
 		}

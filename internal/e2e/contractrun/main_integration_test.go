@@ -19,6 +19,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/internal/testinfra/devserver"
 	"github.com/compozy/temporal-redis/redisstate"
@@ -135,7 +136,7 @@ func deleteKeys(ctx context.Context, client redis.UniversalClient, prefix string
 		return found.Err()
 	}
 	if cluster, isCluster := client.(*redis.ClusterClient); isCluster {
-		return cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error { return deleteOn(master) })
+		return slotmap.ForEachMaster(ctx, cluster, func(_ context.Context, master *redis.Client) error { return deleteOn(master) })
 	}
 	return deleteOn(client)
 }

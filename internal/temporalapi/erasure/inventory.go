@@ -12,6 +12,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/childid"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
@@ -139,7 +140,7 @@ func (e *erasure) scan(ctx context.Context, client redis.UniversalClient, patter
 		}
 	}
 	if cluster, isCluster := client.(*redis.ClusterClient); isCluster {
-		return wrap(ctx, "scan", cluster.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error { return scanMaster(ctx, master) }))
+		return wrap(ctx, "scan", slotmap.ForEachMaster(ctx, cluster, func(ctx context.Context, master *redis.Client) error { return scanMaster(ctx, master) }))
 	}
 	return wrap(ctx, "scan", scanMaster(ctx, client))
 }

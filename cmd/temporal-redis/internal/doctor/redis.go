@@ -17,6 +17,7 @@ import (
 	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/connection/health"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/connection/slotmap"
 	"github.com/compozy/temporal-redis/internal/keys"
 	"github.com/compozy/temporal-redis/redisstate"
 	"github.com/compozy/temporal-redis/worker"
@@ -160,7 +161,7 @@ func eachMaster(ctx context.Context, client redis.UniversalClient, check func(co
 		check(ctx, client)
 	case *redis.ClusterClient:
 		var mu sync.Mutex // ForEachMaster calls the function concurrently
-		return client.ForEachMaster(ctx, func(ctx context.Context, master *redis.Client) error {
+		return slotmap.ForEachMaster(ctx, client, func(ctx context.Context, master *redis.Client) error {
 			mu.Lock()
 			defer mu.Unlock()
 			check(ctx, master)

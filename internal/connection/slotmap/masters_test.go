@@ -1,0 +1,89 @@
+package slotmap
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/compozy/temporal-redis/internal/testinfra/redistest"
+)
+
+func slots(first, last int64) redis.SlotRange { return redis.SlotRange{Start: first, End: last} }
+
+func addresses(masters []*redis.Client) string {
+	var all []string
+	for _, master := range masters {
+		all = append(all, master.Options().Addr)
+	}
+	slices.Sort(all)
+	return strings.Join(all, " ")
+}
+
+func TestForEachMaster_calls_the_masters_that_have_slots(t *testing.T) {
+	t.Parallel()
+	const rarest = 1469 // no other slot needs as many lookups
+	a := redistest.Shard("a", "online", slots(0, 8000))
+	for name, shards := range map[string][]redis.ClusterShard{
+		"all are online":      {a, redistest.Shard("b", "online", slots(8001, 16383))},
+		"one was replaced":    {a, redistest.Shard("b", "online", slots(8001, 16383)), redistest.Shard("old", "fail")},
+		"one is not replaced": {a, redistest.Shard("b", "fail", slots(8001, 16383))},
+		"one has only one slot": {
+			redistest.Shard("a", "online", slots(0, rarest-1), slots(rarest+1, 16383)), redistest.Shard("b", "online", slots(rarest, rarest)),
+		},
+	} {
+		var mu sync.Mutex
+		var called []*redis.Client
+		cluster := redistest.ClientOfShards(t, func() []redis.ClusterShard { return shards })
+		err := ForEachMaster(t.Context(), cluster, func(_ context.Context, master *redis.Client) error {
+			mu.Lock()
+			defer mu.Unlock()
+			called = append(called, master)
+			return io.EOF
+		})
+		if got := addresses(called); got != "a:1 b:1" || !errors.Is(err, io.EOF) {
+			t.Errorf("%s: got the masters %q and %v; want a:1 and b:1, and their error", name, got, err)
+		}
+	}
+}
+
+func TestForEachMaster_fails_without_a_slot_map(t *testing.T) {
+	t.Parallel()
+	cluster := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return nil, io.EOF }})
+	defer cluster.Close()
+	if err := ForEachMaster(t.Context(), cluster, func(context.Context, *redis.Client) error { return nil }); !errors.Is(err, io.EOF) {
+		t.Errorf("got %v; want the error of the slot map", err)
+	}
+}
+
+func TestOwners_include_a_master_that_was_promoted_after_the_listing(t *testing.T) {
+	t.Parallel()
+	cluster := redistest.ClientOfShards(t, func() []redis.ClusterShard {
+		return []redis.ClusterShard{redistest.Shard("promoted", "online", slots(0, 16382)), redistest.Shard("b", "online", slots(16383, 16383))}
+	})
+	old := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}) // it sends no command
+	defer old.Close()
+	if got := addresses(owners(t.Context(), cluster, []*redis.Client{old})); got != "b:1 promoted:1" {
+		t.Errorf("got the masters %q; want b:1 and promoted:1", got)
+	}
+}
+
+// A master without slots is the worst case: each key is looked up.
+func BenchmarkForEachMaster(b *testing.B) {
+	whole := []redis.ClusterShard{redistest.Shard("a", "online", slots(0, 8000)), redistest.Shard("b", "online", slots(8001, 16383))}
+	for name, shards := range map[string][]redis.ClusterShard{"whole": whole, "a master without slots": append(whole, redistest.Shard("old", "fail"))} {
+		b.Run(name, func(b *testing.B) {
+			cluster := redistest.ClientOfShards(b, func() []redis.ClusterShard { return shards })
+			for b.Loop() {
+				if err := ForEachMaster(b.Context(), cluster, func(context.Context, *redis.Client) error { return nil }); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}
