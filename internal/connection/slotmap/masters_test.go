@@ -25,16 +25,17 @@ func addresses(masters []*redis.Client) string {
 	return strings.Join(all, " ")
 }
 
-func TestForEachMaster_calls_the_masters_that_have_slots(t *testing.T) {
+func TestForEachMaster_skips_only_a_failed_master_without_slots(t *testing.T) {
 	t.Parallel()
 	const rarest = 1469 // no other slot needs as many lookups
 	a := redistest.Shard("a", "online", slots(0, 8000))
 	for name, shards := range map[string][]redis.ClusterShard{
-		"all are online":      {a, redistest.Shard("b", "online", slots(8001, 16383))},
-		"one was replaced":    {a, redistest.Shard("b", "online", slots(8001, 16383)), redistest.Shard("old", "fail")},
-		"one is not replaced": {a, redistest.Shard("b", "fail", slots(8001, 16383))},
-		"one has only one slot": {
-			redistest.Shard("a", "online", slots(0, rarest-1), slots(rarest+1, 16383)), redistest.Shard("b", "online", slots(rarest, rarest)),
+		"all are online":       {a, redistest.Shard("b", "online", slots(8001, 16383))},
+		"one was replaced":     {a, redistest.Shard("b", "online", slots(8001, 16383)), redistest.Shard("old", "fail")},
+		"one is not replaced":  {a, redistest.Shard("b", "fail", slots(8001, 16383))},
+		"one has no slots yet": {redistest.Shard("a", "online", slots(0, 16383)), redistest.Shard("b", "online")},
+		"a failed one has only one slot": {
+			redistest.Shard("a", "online", slots(0, rarest-1), slots(rarest+1, 16383)), redistest.Shard("b", "fail", slots(rarest, rarest)),
 		},
 	} {
 		var mu sync.Mutex
@@ -68,7 +69,8 @@ func TestOwners_include_a_master_that_was_promoted_after_the_listing(t *testing.
 	})
 	old := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"}) // it sends no command
 	defer old.Close()
-	if got := addresses(owners(t.Context(), cluster, []*redis.Client{old})); got != "b:1 promoted:1" {
+	found, _ := owners(t.Context(), cluster, []*redis.Client{old})
+	if got := addresses(found); got != "b:1 promoted:1" {
 		t.Errorf("got the masters %q; want b:1 and promoted:1", got)
 	}
 }
