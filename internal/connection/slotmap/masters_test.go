@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -50,6 +51,34 @@ func TestForEachMaster_skips_only_a_failed_master_without_slots(t *testing.T) {
 		if got := addresses(called); got != "a:1 b:1" || !errors.Is(err, io.EOF) {
 			t.Errorf("%s: got the masters %q and %v; want a:1 and b:1, and their error", name, got, err)
 		}
+	}
+}
+
+func TestForEachMaster_loads_the_slot_map_once_if_all_masters_have_slots(t *testing.T) {
+	t.Parallel()
+	var loads atomic.Int32
+	cluster := redistest.ClientOfShards(t, func() []redis.ClusterShard {
+		loads.Add(1)
+		return []redis.ClusterShard{redistest.Shard("a", "online", slots(0, 16383))}
+	})
+	err := ForEachMaster(t.Context(), cluster, func(context.Context, *redis.Client) error { return nil })
+	if err != nil || loads.Load() != 1 {
+		t.Errorf("got %v after %d loads; want nil after 1", err, loads.Load())
+	}
+}
+
+// AllocsPerRun cannot run in a parallel test.
+func TestOwners_stop_once_they_have_met_all_masters(t *testing.T) {
+	cluster := redistest.ClientOfShards(t, func() []redis.ClusterShard {
+		return []redis.ClusterShard{redistest.Shard("a", "online", slots(0, 16383))}
+	})
+	master, err := cluster.MasterForKey(t.Context(), "key")
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Each key from 100 on is an allocation.
+	if got := testing.AllocsPerRun(1, func() { owners(t.Context(), cluster, []*redis.Client{master}) }); got > 1000 {
+		t.Errorf("got %v allocations; want those of a few lookups", got)
 	}
 }
 
