@@ -5,6 +5,7 @@ package locking
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -184,11 +185,11 @@ func firstWaiting(t *testing.T, m *Manager, opts ...Option) (told Waiting) {
 	return told
 }
 
-// countRoundTrips counts the round trips of a client from now on, except those for INFO.
-func countRoundTrips(client redis.UniversalClient) *atomic.Int64 {
+// countRoundTrips counts the round trips of a client from now on, except those that start with INFO or a command of except.
+func countRoundTrips(client redis.UniversalClient, except ...string) *atomic.Int64 {
 	trips := new(atomic.Int64)
 	client.AddHook(redistest.Hook(func(ctx context.Context, cmds []redis.Cmder, send redis.ProcessPipelineHook) error {
-		if cmds[0].Name() != "info" {
+		if name := cmds[0].Name(); name != "info" && !slices.Contains(except, name) {
 			trips.Add(1)
 		}
 		return send(ctx, cmds)
