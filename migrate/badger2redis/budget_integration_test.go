@@ -82,7 +82,9 @@ func TestVerify_does_not_make_a_small_Redis_evict(t *testing.T) {
 	dir := writeLarge(t)
 	redis, _ := startServer(t, redistest.WithConfig("maxmemory-policy", "volatile-lru"))
 	redis.migrate("--verify", dir).wantCode(exitOK)
-	must(t, redis.client.ConfigSet(t.Context(), "maxmemory", fmt.Sprint(redis.usedMemory()*100/90)).Err())
+	// The store rejects writes in the last 512 KB, and the connections take up to 300 KB. Full batches would take 4 MB.
+	const freeBytes = 1200 << 10
+	must(t, redis.client.ConfigSet(t.Context(), "maxmemory", fmt.Sprint(redis.usedMemory()+freeBytes)).Err())
 
 	redis.migrate("--verify", dir).wantCode(exitOK)
 	if evicted := redis.client.InfoMap(t.Context(), "stats").Item("Stats", "evicted_keys"); evicted != "0" {
