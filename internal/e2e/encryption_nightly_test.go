@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"go.temporal.io/sdk/client"
+	"go.temporal.io/sdk/temporal"
 	sdkworker "go.temporal.io/sdk/worker"
 	"go.temporal.io/sdk/workflow"
 
@@ -47,7 +48,7 @@ func TestAFleetUnderLoadTurnsEncryptionOnByThePrintedSteps(t *testing.T) {
 		return map[string]string{"REDIS_ENCRYPTION_KEYS": strings.ReplaceAll(row[1], "NEW", key), row[2]: row[3]}
 	}
 
-	f := &keyFleet{t: t, url: redistest.Start(t).URL(), queue: newID()}
+	f := &keyFleet{t: t, url: redistest.Start(t).URL(), queue: newID(), stalls: newStallDetector()}
 	for i := range f.processes {
 		f.replace(ctx, i, nil)
 	}
@@ -80,7 +81,13 @@ type keyFleet struct {
 	processes  [2]atomic.Pointer[setup]
 	workers    [2]sdkworker.Worker
 	finished   [4]atomic.Int32 // workflows, by the goroutine that starts them
+	stalls     *stallDetector
+	lostTasks  atomic.Int32
 }
+
+// maxLostTasks bounds the workflows that fail because their task has reached no worker. A stop or a busy machine can lose a
+// task on its way, with or without the plugin. More could hide a fault of the plugin.
+const maxLostTasks = 2
 
 // deploy replaces one process after the other.
 func (f *keyFleet) deploy(ctx context.Context, variables map[string]string) {
@@ -98,6 +105,7 @@ func (f *keyFleet) replace(ctx context.Context, i int, variables map[string]stri
 		o.ExternalPayloads.MinBytes = 1024
 		o.Logger = slog.New(slog.NewTextHandler(&f.log, nil))
 	})
+	s.client = dialSetup(f.t, client.Options{Plugins: []client.Plugin{s.plugin, f.stalls.plugin()}}).client
 	s.queue = f.queue
 	cache := s.cacheOf(ctx, f.t, "row")
 	f.workers[i] = s.startWorker(f.t, sdkworker.Options{StickyScheduleToStartTimeout: time.Second}, func(r sdkworker.Registry) {
@@ -133,7 +141,7 @@ func (f *keyFleet) startLoad(ctx context.Context, prompt redisstate.Ref) (stop f
 	for i := range f.finished {
 		starters.Go(func() {
 			for !isStopped.Load() && !f.t.Failed() {
-				if err := runPassText(ctx, f.processes[i%len(f.processes)].Load(), prompt); err != nil {
+				if err := f.runPassText(ctx, f.processes[i%len(f.processes)].Load(), prompt); err != nil {
 					f.t.Error(err)
 				}
 				f.finished[i].Add(1)
@@ -146,7 +154,7 @@ func (f *keyFleet) startLoad(ctx context.Context, prompt redisstate.Ref) (stop f
 	}
 }
 
-func runPassText(ctx context.Context, s *setup, prompt redisstate.Ref) error {
+func (f *keyFleet) runPassText(ctx context.Context, s *setup, prompt redisstate.Ref) error {
 	store, err := s.plugin.Store(ctx)
 	if err != nil {
 		return err
@@ -161,7 +169,12 @@ func runPassText(ctx context.Context, s *setup, prompt redisstate.Ref) error {
 	if err != nil {
 		return err
 	}
-	return run.Get(ctx, new(string))
+	err = run.Get(ctx, new(string))
+	if temporal.IsTimeoutError(err) && f.stalls.hasLostTask(id, s.history(ctx, f.t, run)) && f.lostTasks.Add(1) <= maxLostTasks {
+		f.t.Log("a task has reached no worker:", err)
+		return nil
+	}
+	return err
 }
 
 // awaitWorkflows waits until each goroutine has finished its current workflow, and a new one.

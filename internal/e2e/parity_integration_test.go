@@ -312,6 +312,17 @@ func (d *stallDetector) hasStalled(workflowID string, h *history.History) bool {
 	return d.wasLate[workflowID] || len(arrived) < int(last)
 }
 
+// hasLostTask reports whether Temporal has handed out more activity tasks of a closed run than have arrived.
+func (d *stallDetector) hasLostTask(workflowID string, h *history.History) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	handedOut := 0
+	for _, ev := range h.GetEvents() {
+		handedOut += int(ev.GetActivityTaskStartedEventAttributes().GetAttempt())
+	}
+	return len(d.attempts[workflowID]) < handedOut
+}
+
 // act is the code of all samples.
 func (o *observed) act(ctx context.Context, s sample) error {
 	info := activity.GetInfo(ctx)
