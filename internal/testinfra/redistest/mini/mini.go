@@ -7,11 +7,13 @@
 package mini
 
 import (
+	"errors"
 	"syscall"
 	"testing"
 
 	"github.com/alicebob/miniredis/v2"
 
+	"github.com/compozy/temporal-redis/internal/testinfra"
 	"github.com/compozy/temporal-redis/internal/testinfra/loopback"
 )
 
@@ -33,8 +35,8 @@ func Start(tb testing.TB) *miniredis.Miniredis {
 	return server
 }
 
-// Restart starts a stopped server again on its port. It prevents forks meanwhile, since a child
-// process would keep the port for a moment.
+// Restart starts a stopped server again on its port. It waits until the port is free, because a child
+// process that was forked before the stop has a copy of the listener until its exec.
 //
 // miniredis accepts connections before it knows its commands. Until then it returns LOADING,
 // like redis-server, and not the error for an unknown command.
@@ -42,9 +44,10 @@ func Restart(tb testing.TB, server *miniredis.Miniredis) {
 	tb.Helper()
 	server.SetError("LOADING Redis is loading the dataset in memory")
 	defer server.SetError("")
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
-	if err := server.Restart(); err != nil {
-		tb.Fatal(err)
-	}
+	var err error
+	testinfra.Eventually(tb, "the server's port is free", func() bool {
+		err = server.Restart()
+		return !errors.Is(err, syscall.EADDRINUSE)
+	})
+	testinfra.Must(tb, err)
 }
