@@ -9,24 +9,25 @@ import (
 
 	pipeline "github.com/compozy/temporal-redis/internal/connection/batch"
 	"github.com/compozy/temporal-redis/internal/connection/rediserr"
+	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// keep gives the logs of open workflows their whole retention again, keeps them in the index, and reports which of the
-// logs exist.
-func (l *eventLog) keep(ctx context.Context, workflowIDs []string) (exists []bool, _ error) {
-	found := make([]*redis.IntCmd, len(workflowIDs))
+// keep gives the logs of open runs their whole retention again, and keeps them in the index. Each run is named by an event
+// about it. keep reports which runs have lost their status: they have no log, or only events of their tasks.
+func (l *eventLog) keep(ctx context.Context, runs []Event) (hasLostStatus []bool, _ error) {
+	found := make([]runInLog, len(runs))
 	args := []any{"zmscore", l.space.Ended()}
-	for _, id := range workflowIDs {
-		args = append(args, id)
+	for _, run := range runs {
+		args = append(args, run.WorkflowID)
 	}
 	ends := redis.NewFloatSliceCmd(ctx, args...)
 	errExtend := pipeline.Send(ctx, l.client.Pipelined, func(p redis.Pipeliner) {
-		for i, id := range workflowIDs {
-			k := l.space.Events(id)
+		for i, run := range runs {
+			k := l.space.Events(run.WorkflowID)
 			for _, key := range []string{k.Seq, k.Epoch, k.Log, k.Snapshot, k.Details} {
 				p.Do(ctx, "pexpire", key, l.ttl().Milliseconds(), "gt")
 			}
-			found[i] = p.Exists(ctx, k.Seq)
+			found[i] = queueRunInLog(ctx, p, k, &run)
 		}
 		pipeline.QueueOptional(ctx, p, ends)
 	})
@@ -34,19 +35,45 @@ func (l *eventLog) keep(ctx context.Context, workflowIDs []string) (exists []boo
 	// List the workflows behind new ones, because readers take the newest.
 	listed := time.Now().Add(l.retention - l.ttl())
 	var open, justEnded []redis.Z
-	for i, id := range workflowIDs {
-		exists = append(exists, found[i].Val() > 0)
+	hasLostStatus = make([]bool, len(runs))
+	for i, run := range runs {
 		switch {
-		case !exists[i]:
+		case found[i].log.Val() == 0:
+			hasLostStatus[i] = true
 		case ends.Err() == nil && ends.Val()[i] == 0:
-			open = append(open, listedAt(listed, id))
+			hasLostStatus[i] = found[i].hasOnlyTasks()
+			open = append(open, listedAt(listed, run.WorkflowID))
 		default: // either Temporal's list is behind, or the id has started again and so is in the index
-			justEnded = append(justEnded, listedAt(listed, id))
+			justEnded = append(justEnded, listedAt(listed, run.WorkflowID))
 		}
 	}
 	errList := pipeline.Send(ctx, l.client.Pipelined, func(p redis.Pipeliner) {
 		addToSet(ctx, p, l.space.Active(), redis.ZAddArgs{GT: true, Members: open}, l.retention)
 		addToSet(ctx, p, l.space.Active(), redis.ZAddArgs{GT: true, XX: true, Members: justEnded}, l.retention)
 	})
-	return exists, rediserr.Wrap(ctx, "notifier: extend", "events", l.reload(ctx, cmp.Or(errExtend, errList)))
+	return hasLostStatus, rediserr.Wrap(ctx, "notifier: extend", "events", l.reload(ctx, cmp.Or(errExtend, errList)))
+}
+
+// runInLog has the replies that tell what a log has of one run.
+type runInLog struct {
+	log        *redis.IntCmd
+	firstEvent *redis.StringCmd
+	ownScore   *redis.FloatSliceCmd
+}
+
+func queueRunInLog(ctx context.Context, p redis.Pipeliner, k keys.Events, run *Event) runInLog {
+	r := runInLog{
+		log:        p.Exists(ctx, k.Seq),
+		firstEvent: redis.NewStringCmd(ctx, "hget", k.Details, runField+run.RunID),
+		ownScore:   redis.NewFloatSliceCmd(ctx, "zmscore", k.Snapshot, run.TaskKey()),
+	}
+	pipeline.QueueOptional(ctx, p, r.firstEvent)
+	pipeline.QueueOptional(ctx, p, r.ownScore)
+	return r
+}
+
+// hasOnlyTasks reports whether the run has events, but no status of its own. A run without any events does not count: it
+// follows another run in the log, and no worker may have started it yet.
+func (r runInLog) hasOnlyTasks() bool {
+	return r.firstEvent.Err() == nil && r.ownScore.Err() == nil && r.ownScore.Val()[0] == 0
 }

@@ -465,6 +465,7 @@ func TestOpenWorkflowsReturnToTheListAfterAnEmptyRestart(t *testing.T) {
 		states, _ := hub.States(ctx, id)
 		return slices.ContainsFunc(states, func(ev notifier.Event) bool { return ev.Final })
 	})
+	must(t, s.plugin.Flush(ctx)) // without Redis' reply, the worker would send that event again
 
 	server.Kill()
 	server.MustRestart(t)
@@ -473,6 +474,45 @@ func TestOpenWorkflowsReturnToTheListAfterAnEmptyRestart(t *testing.T) {
 		states, _ := hub.States(ctx, id)
 		return slices.Equal(listed, []string{id}) && len(states) == 1 && states[0].Status == notifier.StatusRunning && states[0].WorkflowType == "waitWith"
 	})
+}
+
+// The worker buffers the activity's last event, so the new Redis gets a log that says nothing about the workflow itself.
+func TestAWorkflowThatWasBusyDuringAnEmptyRestartGetsItsStatusBack(t *testing.T) {
+	t.Parallel()
+	ctx, server := testContext(t), redistest.Start(t)
+	s := newSetup(t, server.URL(), sweepingOften)
+	var maySweep atomic.Bool
+	s.beforeRequests(t, denyLists(&maySweep))
+	s.startWorker(t, sdkworker.Options{}, func(r sdkworker.Registry) {
+		r.RegisterWorkflow(waitWith)
+		register(r, "use", func(ctx context.Context, _ waiting) error {
+			defer server.Kill()
+			return s.plugin.Flush(ctx)
+		})
+	})
+	id := s.startWaiting(ctx, t, client.StartWorkflowOptions{}, waiting{Step: "result"}).GetID()
+	for history := s.client.GetWorkflowHistory(ctx, id, "", true, enums.HISTORY_EVENT_FILTER_TYPE_ALL_EVENT); history.HasNext(); {
+		ev, err := history.Next()
+		must(t, err)
+		if ev.GetEventType() == enums.EVENT_TYPE_ACTIVITY_TASK_COMPLETED {
+			break
+		}
+	}
+	server.MustRestart(t)
+	testinfra.Eventually(t, "the buffered event is sent", func() bool { return s.plugin.Flush(ctx) == nil })
+	maySweep.Store(true)
+
+	hub, err := s.plugin.Subscriber(ctx)
+	must(t, err)
+	var shown notifier.Workflow
+	testinfra.Eventually(t, "the workflow is shown as running, with its type and its task", func() bool {
+		states, _ := hub.States(ctx, id)
+		shown = notifier.Workflow{}
+		for _, ev := range states {
+			shown.Apply(ev)
+		}
+		return shown.Status == notifier.StatusRunning && shown.Reason == "" && shown.Type == "waitWith" && len(shown.Tasks) == 1
+	}, func() string { return fmt.Sprintf("%s %q, type %q, %d tasks", shown.Status, shown.Reason, shown.Type, len(shown.Tasks)) })
 }
 
 // denyLists denies the listing of workflows, unless isAllowed is set. It may be nil.

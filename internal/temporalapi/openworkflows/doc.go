@@ -23,7 +23,8 @@
 // It extends their records, the values in them, their sessions and their events. A run that has closed is no longer
 // listed, however it has closed. A second sweep extends what the arguments of schedules refer to.
 //
-// A sweep also publishes the status of open runs that have no events, as after Redis has restarted empty.
+// A sweep also publishes the status of open runs that have no events, or only those of their activities, as after Redis has
+// restarted empty.
 //
 // # Not covered
 //
@@ -40,7 +41,7 @@
 //	clients.go    the connections to Temporal
 //	turns.go      which process sweeps, and when
 //	runs.go       the sweep of open runs
-//	relist.go     runs without events
+//	relist.go     runs without a status
 //	schedules.go  the sweep of schedules
 //	requests.go   retries and pacing of the requests to Temporal
 package openworkflows

@@ -10,7 +10,7 @@ import (
 	"github.com/compozy/temporal-redis/notifier"
 )
 
-// An open run may have no events because Redis has lost them, or because it belongs to a program without the plugin. Only
+// An open run may have no status because Redis has lost it, or because it belongs to a program without the plugin. Only
 // a task queue's own workers know which. So a sweep notes the task queues of such runs in the sorted set Queues. A worker
 // that finds its queue there claims it, which makes another sweep due. These are the scores in that set:
 const (
@@ -44,7 +44,7 @@ func addQueues(ctx context.Context, p redis.Pipeliner, t turn, args redis.ZAddAr
 	}
 }
 
-// relister publishes the status of open runs without events, during one sweep. Its errors do not fail the sweep, because
+// relister publishes the status of open runs that have none, during one sweep. Its errors do not fail the sweep, because
 // nothing expires for them. It is not safe for concurrent use.
 type relister struct {
 	keeper *Keeper

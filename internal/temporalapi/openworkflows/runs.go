@@ -11,6 +11,7 @@ import (
 
 	"github.com/compozy/temporal-redis/internal/bridge/private"
 	"github.com/compozy/temporal-redis/internal/uses"
+	"github.com/compozy/temporal-redis/notifier"
 	"github.com/compozy/temporal-redis/redisstate"
 )
 
@@ -64,19 +65,19 @@ func (k *Keeper) keepValues(ctx context.Context, runs []listedRun) error {
 	return cmp.Or(err, k.extend(ctx, append(needed, sessions...)))
 }
 
-// keepEvents extends the events of runs, and hands the runs without events to the relister.
+// keepEvents extends the events of runs, and hands the runs that have lost their status to the relister.
 func (k *Keeper) keepEvents(ctx context.Context, runs []listedRun, relister *relister) error {
-	ids := make([]string, len(runs))
+	open := make([]notifier.Event, len(runs))
 	for i, r := range runs {
-		ids[i] = k.eventID(r.GetExecution().GetWorkflowId())
+		open[i] = notifier.Event{WorkflowID: k.eventID(r.GetExecution().GetWorkflowId()), RunID: r.GetExecution().GetRunId()}
 	}
-	hasEvents, err := private.Of(k.options.Publisher).Keep(ctx, ids)
+	hasLostStatus, err := private.Of(k.options.Publisher).Keep(ctx, open)
 	if err != nil {
 		return err
 	}
 	var unlisted []listedRun
 	for i, r := range runs {
-		if !hasEvents[i] {
+		if hasLostStatus[i] {
 			unlisted = append(unlisted, r)
 		}
 	}

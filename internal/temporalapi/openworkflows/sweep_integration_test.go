@@ -275,6 +275,49 @@ func TestSweep_relists_the_runs_of_the_task_queues_that_have_the_plugin(t *testi
 	}
 }
 
+func TestSweep_publishes_the_status_of_a_run_that_has_only_events_of_tasks(t *testing.T) {
+	t.Parallel()
+	ofTask := notifier.Event{RunID: "1", Call: 1, Status: notifier.StatusRunning}
+	for name, c := range map[string]struct {
+		events []notifier.Event
+		ended  bool   // the index has its end
+		denied string // a command
+		want   int64  // events from two sweeps
+	}{
+		"only a task":                 {events: []notifier.Event{ofTask}, want: 1},
+		"a status of an earlier run":  {events: []notifier.Event{{RunID: "0", Status: notifier.StatusRunning}, ofTask}, want: 1},
+		"a status of its own":         {events: []notifier.Event{{RunID: "1", Status: notifier.StatusPending}, ofTask}},
+		"a run that has not begun":    {events: []notifier.Event{{RunID: "0", Status: notifier.StatusRunning}}},
+		"an end that has been packed": {events: []notifier.Event{ofTask}, ended: true},
+		"without HGET":                {events: []notifier.Event{ofTask}, denied: "-hget"},
+		"without ZMSCORE":             {events: []notifier.Event{ofTask}, denied: "-zmscore"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := redistest.Start(t, redistest.WithUser("worker", strings.Fields("on >secret ~* &* +@all "+c.denied)...))
+			client := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "worker", Password: "secret"})
+			t.Cleanup(func() { _ = client.Close() })
+			f := newFleet(t, client)
+			p := f.start(nil, "a")
+			f.temporal.SetRuns(p.open("a", 1), nil)
+			for _, ev := range c.events {
+				ev.WorkflowID = "a0"
+				must(t, p.options.Publisher.Publish(ev))
+			}
+			p.wantListed("a0")
+			if c.ended {
+				must(t, client.ZAdd(t.Context(), f.space.Ended(), redis.Z{Score: float64(time.Now().UnixMilli()), Member: "a0"}).Err())
+			}
+
+			p.sweep()
+			p.sweep()
+			if got := client.LLen(t.Context(), f.space.Events("a0").Log).Val() - int64(len(c.events)); got != c.want || !p.hasSwept() {
+				t.Errorf("the sweeps have published %d events; want %d, and complete sweeps; %s", got, c.want, p.log.String())
+			}
+		})
+	}
+}
+
 func TestSweep_keeps_events_and_their_place_in_the_list(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, redistest.Shared(t).Client(t))
