@@ -3,6 +3,7 @@ package notifier
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -12,9 +13,15 @@ import (
 	"github.com/compozy/temporal-redis/internal/keys"
 )
 
-// keep gives the logs of open runs their whole retention again, and keeps them in the index. Each run is named by an event
-// about it. keep reports which runs have lost their status: they have no log, or only events of their tasks.
-func (l *eventLog) keep(ctx context.Context, runs []Event) (hasLostStatus []bool, _ error) {
+// keptRun tells whether Redis lacks the status of an open run.
+type keptRun struct {
+	HasNoLog     bool
+	HasOnlyTasks bool // the log has events of the run's tasks, but no status of the run itself
+}
+
+// keep gives the logs of open runs their whole retention again, and keeps them in the index. It uses only WorkflowID and
+// RunID of each event.
+func (l *eventLog) keep(ctx context.Context, runs []Event) ([]keptRun, error) {
 	found := make([]runInLog, len(runs))
 	args := []any{"zmscore", l.space.Ended()}
 	for _, run := range runs {
@@ -35,13 +42,13 @@ func (l *eventLog) keep(ctx context.Context, runs []Event) (hasLostStatus []bool
 	// List the workflows behind new ones, because readers take the newest.
 	listed := time.Now().Add(l.retention - l.ttl())
 	var open, justEnded []redis.Z
-	hasLostStatus = make([]bool, len(runs))
+	kept := make([]keptRun, len(runs))
 	for i, run := range runs {
 		switch {
 		case found[i].log.Val() == 0:
-			hasLostStatus[i] = true
+			kept[i].HasNoLog = true
 		case ends.Err() == nil && ends.Val()[i] == 0:
-			hasLostStatus[i] = found[i].hasOnlyTasks()
+			kept[i].HasOnlyTasks = found[i].hasOnlyTasks()
 			open = append(open, listedAt(listed, run.WorkflowID))
 		default: // either Temporal's list is behind, or the id has started again and so is in the index
 			justEnded = append(justEnded, listedAt(listed, run.WorkflowID))
@@ -51,29 +58,29 @@ func (l *eventLog) keep(ctx context.Context, runs []Event) (hasLostStatus []bool
 		addToSet(ctx, p, l.space.Active(), redis.ZAddArgs{GT: true, Members: open}, l.retention)
 		addToSet(ctx, p, l.space.Active(), redis.ZAddArgs{GT: true, XX: true, Members: justEnded}, l.retention)
 	})
-	return hasLostStatus, rediserr.Wrap(ctx, "notifier: extend", "events", l.reload(ctx, cmp.Or(errExtend, errList)))
+	return kept, rediserr.Wrap(ctx, "notifier: extend", "events", l.reload(ctx, cmp.Or(errExtend, errList)))
 }
 
 // runInLog has the replies that tell what a log has of one run.
 type runInLog struct {
 	log        *redis.IntCmd
 	firstEvent *redis.StringCmd
-	ownScore   *redis.FloatSliceCmd
+	ownScores  *redis.FloatSliceCmd // with and without the run id, which a program's own events may lack
 }
 
 func queueRunInLog(ctx context.Context, p redis.Pipeliner, k keys.Events, run *Event) runInLog {
 	r := runInLog{
 		log:        p.Exists(ctx, k.Seq),
 		firstEvent: redis.NewStringCmd(ctx, "hget", k.Details, runField+run.RunID),
-		ownScore:   redis.NewFloatSliceCmd(ctx, "zmscore", k.Snapshot, run.TaskKey()),
+		ownScores:  redis.NewFloatSliceCmd(ctx, "zmscore", k.Snapshot, run.TaskKey(), Event{}.TaskKey()),
 	}
 	pipeline.QueueOptional(ctx, p, r.firstEvent)
-	pipeline.QueueOptional(ctx, p, r.ownScore)
+	pipeline.QueueOptional(ctx, p, r.ownScores)
 	return r
 }
 
-// hasOnlyTasks reports whether the run has events, but no status of its own. A run without any events does not count: it
-// follows another run in the log, and no worker may have started it yet.
+// hasOnlyTasks is false for a run without any events. Such a run follows another one in the log, and may still be waiting
+// for a worker.
 func (r runInLog) hasOnlyTasks() bool {
-	return r.firstEvent.Err() == nil && r.ownScore.Err() == nil && r.ownScore.Val()[0] == 0
+	return r.firstEvent.Err() == nil && slices.Equal(r.ownScores.Val(), []float64{0, 0})
 }

@@ -23,8 +23,8 @@
 // It extends their records, the values in them, their sessions and their events. A run that has closed is no longer
 // listed, however it has closed. A second sweep extends what the arguments of schedules refer to.
 //
-// A sweep also publishes the status of open runs that have no events, or only those of their activities, as after Redis has
-// restarted empty.
+// A sweep also publishes the status of an open run if its workflow id has no log, or if the run has only events of its tasks
+// there, as after Redis has restarted empty.
 //
 // # Not covered
 //

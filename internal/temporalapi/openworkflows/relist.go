@@ -7,6 +7,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/compozy/temporal-redis/internal/temporalapi/history"
 	"github.com/compozy/temporal-redis/notifier"
 )
 
@@ -63,7 +64,13 @@ func (k *Keeper) newRelister(ctx context.Context, t turn) *relister {
 	return r
 }
 
-func (r *relister) relist(ctx context.Context, runs []listedRun) {
+// lostRun is an open run without a status in Redis.
+type lostRun struct {
+	listedRun
+	hasTasks bool // Redis has events of its tasks
+}
+
+func (r *relister) relist(ctx context.Context, runs []lostRun) {
 	publisher, hasPublished := r.keeper.options.Publisher, false
 	for _, run := range runs {
 		switch {
@@ -79,17 +86,21 @@ func (r *relister) relist(ctx context.Context, runs []listedRun) {
 	}
 }
 
-func (r *relister) eventOf(run listedRun) notifier.Event {
-	started := run.GetStartTime().AsTime()
+func (r *relister) eventOf(run lostRun) notifier.Event {
+	created, due := run.GetStartTime().AsTime(), run.GetExecutionTime().AsTime()
 	ev := notifier.Event{
-		Kind: notifier.KindStatus, Status: notifier.StatusRunning, Started: started, RunCreated: started,
+		Kind: notifier.KindStatus, Status: notifier.StatusRunning, Started: history.StartOf(created, due, time.Now()), RunCreated: created,
 		WorkflowID: r.keeper.eventID(run.GetExecution().GetWorkflowId()), RunID: run.GetExecution().GetRunId(), WorkflowType: run.GetType().GetName(),
 	}
 	if parent := run.GetParentExecution().GetWorkflowId(); parent != "" {
 		ev.ParentID, ev.ParentRunID = r.keeper.eventID(parent), run.GetParentExecution().GetRunId()
 	}
-	if isDelayed := run.GetExecutionTime().AsTime().After(time.Now()); isDelayed {
-		ev.Status = notifier.StatusPending
+	switch isDue := !ev.Started.IsZero(); {
+	case isDue:
+	case run.hasTasks: // Temporal lists the delay even if the run has skipped it, as after a reset
+		ev.Started = created
+	default:
+		ev.Status, ev.NextAttempt = notifier.StatusPending, due
 	}
 	return ev
 }

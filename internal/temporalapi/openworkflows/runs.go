@@ -65,23 +65,23 @@ func (k *Keeper) keepValues(ctx context.Context, runs []listedRun) error {
 	return cmp.Or(err, k.extend(ctx, append(needed, sessions...)))
 }
 
-// keepEvents extends the events of runs, and hands the runs that have lost their status to the relister.
+// keepEvents extends the events of runs, and hands the runs that lack a status to the relister.
 func (k *Keeper) keepEvents(ctx context.Context, runs []listedRun, relister *relister) error {
 	open := make([]notifier.Event, len(runs))
 	for i, r := range runs {
 		open[i] = notifier.Event{WorkflowID: k.eventID(r.GetExecution().GetWorkflowId()), RunID: r.GetExecution().GetRunId()}
 	}
-	hasLostStatus, err := private.Of(k.options.Publisher).Keep(ctx, open)
+	kept, err := private.Of(k.options.Publisher).Keep(ctx, open)
 	if err != nil {
 		return err
 	}
-	var unlisted []listedRun
+	var lost []lostRun
 	for i, r := range runs {
-		if hasLostStatus[i] {
-			unlisted = append(unlisted, r)
+		if kept[i].HasNoLog || kept[i].HasOnlyTasks {
+			lost = append(lost, lostRun{listedRun: r, hasTasks: kept[i].HasOnlyTasks})
 		}
 	}
-	relister.relist(ctx, unlisted)
+	relister.relist(ctx, lost)
 	return nil
 }
 

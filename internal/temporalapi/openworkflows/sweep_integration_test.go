@@ -4,6 +4,7 @@ package openworkflows
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -282,15 +283,16 @@ func TestSweep_publishes_the_status_of_a_run_that_has_only_events_of_tasks(t *te
 		events []notifier.Event
 		ended  bool   // the index has its end
 		denied string // a command
-		want   int64  // events from two sweeps
+		want   int    // events from two sweeps
 	}{
-		"only a task":                 {events: []notifier.Event{ofTask}, want: 1},
-		"a status of an earlier run":  {events: []notifier.Event{{RunID: "0", Status: notifier.StatusRunning}, ofTask}, want: 1},
-		"a status of its own":         {events: []notifier.Event{{RunID: "1", Status: notifier.StatusPending}, ofTask}},
-		"a run that has not begun":    {events: []notifier.Event{{RunID: "0", Status: notifier.StatusRunning}}},
-		"an end that has been packed": {events: []notifier.Event{ofTask}, ended: true},
-		"without HGET":                {events: []notifier.Event{ofTask}, denied: "-hget"},
-		"without ZMSCORE":             {events: []notifier.Event{ofTask}, denied: "-zmscore"},
+		"only a task":                {events: []notifier.Event{ofTask}, want: 1},
+		"a status of an earlier run": {events: []notifier.Event{{RunID: "0", Status: notifier.StatusRunning}, ofTask}, want: 1},
+		"a status of its own":        {events: []notifier.Event{{RunID: "1", Status: notifier.StatusPending}, ofTask}},
+		"a status without a run id":  {events: []notifier.Event{{Status: notifier.StatusWaiting}, ofTask}},
+		"a run that has not begun":   {events: []notifier.Event{{RunID: "0", Status: notifier.StatusRunning}}},
+		"an end in the index":        {events: []notifier.Event{ofTask}, ended: true},
+		"without HGET":               {events: []notifier.Event{ofTask}, denied: "-hget"},
+		"without ZMSCORE":            {events: []notifier.Event{ofTask}, denied: "-zmscore"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -299,7 +301,9 @@ func TestSweep_publishes_the_status_of_a_run_that_has_only_events_of_tasks(t *te
 			t.Cleanup(func() { _ = client.Close() })
 			f := newFleet(t, client)
 			p := f.start(nil, "a")
-			f.temporal.SetRuns(p.open("a", 1), nil)
+			runs := p.open("a", 1)
+			runs[0].Delay = 24 * time.Hour // as for a daily run after a reset
+			f.temporal.SetRuns(runs, nil)
 			for _, ev := range c.events {
 				ev.WorkflowID = "a0"
 				must(t, p.options.Publisher.Publish(ev))
@@ -311,8 +315,16 @@ func TestSweep_publishes_the_status_of_a_run_that_has_only_events_of_tasks(t *te
 
 			p.sweep()
 			p.sweep()
-			if got := client.LLen(t.Context(), f.space.Events("a0").Log).Val() - int64(len(c.events)); got != c.want || !p.hasSwept() {
-				t.Errorf("the sweeps have published %d events; want %d, and complete sweeps; %s", got, c.want, p.log.String())
+			published := client.LRange(t.Context(), f.space.Events("a0").Log, int64(len(c.events)), -1).Val()
+			if len(published) != c.want || !p.hasSwept() {
+				t.Errorf("the sweeps have published %q; want %d events, and complete sweeps; %s", published, c.want, p.log.String())
+			}
+			for _, body := range published {
+				var ev notifier.Event
+				must(t, json.Unmarshal([]byte(body), &ev))
+				if ev.Status != notifier.StatusRunning || !ev.Started.Equal(runs[0].Started) {
+					t.Errorf("got %s; want RUNNING since %v", body, runs[0].Started)
+				}
 			}
 		})
 	}

@@ -22,6 +22,7 @@ import (
 type Run struct {
 	WorkflowID, RunID, TaskQueue string
 	Started                      time.Time
+	Delay                        time.Duration // from Started until the run is due
 }
 
 // Server is safe for concurrent use.
@@ -94,6 +95,7 @@ func (s *Server) ListWorkflowExecutions(
 		page.Executions = append(page.Executions, &workflowpb.WorkflowExecutionInfo{
 			Execution: &commonpb.WorkflowExecution{WorkflowId: run.WorkflowID, RunId: run.RunID},
 			Type:      &commonpb.WorkflowType{Name: "Approval"}, TaskQueue: run.TaskQueue, StartTime: timestamppb.New(run.Started),
+			ExecutionTime: timestamppb.New(run.Started.Add(run.Delay)),
 		})
 	}
 	if to < len(runs) {
