@@ -512,7 +512,9 @@ func TestAWorkflowThatWasBusyDuringAnEmptyRestartGetsItsStatusBack(t *testing.T)
 			shown.Apply(ev)
 		}
 		return shown.Status == notifier.StatusRunning && shown.Reason == "" && shown.Type == "waitWith" && len(shown.Tasks) == 1
-	}, func() string { return fmt.Sprintf("%s %q, type %q, %d tasks", shown.Status, shown.Reason, shown.Type, len(shown.Tasks)) })
+	}, func() string {
+		return fmt.Sprintf("%s %q, type %q, %d tasks", shown.Status, shown.Reason, shown.Type, len(shown.Tasks))
+	})
 }
 
 // denyLists denies the listing of workflows, unless isAllowed is set. It may be nil.
