@@ -153,8 +153,13 @@ func TestRetriesOfAFanOutShareTheirLookups(t *testing.T) {
 	lookups := countRequests[*workflowservice.DescribeWorkflowExecutionRequest](t, s.setup)
 	commit := cacheAndLockUses(ctx, t, s.setup)["Commit"].code
 	var runs atomic.Int32
+	// A commit holds a connection to the database. Without that bound, the race detector makes a thousand concurrent commits
+	// so slow that they give up on Redis after 2 s, and their code runs again.
+	database := make(chan struct{}, 20)
 	s.serve(t, sdkworker.Options{}, func(ctx context.Context) error {
 		runs.Add(1)
+		database <- struct{}{}
+		defer func() { <-database }()
 		return commit(ctx)
 	})
 	s.cut(ctx, t)
