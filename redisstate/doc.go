@@ -63,6 +63,11 @@
 // read_timeout. If it takes over a second, activities wait for some seconds after a worker has started or lost its
 // connections.
 //
+// After a TLS handshake has timed out, the client opens one connection at a time until a handshake is quick, so that a
+// fleet cannot keep Redis overloaded. It then needs up to 3 s to find a server that has replaced a silent one at the same
+// address. If Redis has responded to the handshakes, but slowly, new connections can be delayed for as long again as that
+// has lasted, up to 30 s. A lock with a short TTL can expire meanwhile.
+//
 // On Windows, the plugin replaces dead connections only as far as it does for [Options.Client].
 //
 // [Conn.Inspect] examines the server when a process starts, and [Conn.Check] tests whether it responds

@@ -24,6 +24,7 @@ type Dialer struct {
 	tls     func() *tls.Config
 	closed  context.Context // done after Close
 	close   context.CancelFunc
+	pacer   *pacer
 
 	mu        sync.Mutex
 	unreached map[string]Attempt // the last failed or unfinished dial for each address
@@ -34,6 +35,7 @@ type Dialer struct {
 func NewDialer(timeout time.Duration, tlsConfig func() *tls.Config) *Dialer {
 	d := &Dialer{timeout: timeout, tls: tlsConfig, unreached: make(map[string]Attempt)}
 	d.closed, d.close = context.WithCancel(context.Background())
+	d.pacer = newPacer(d.closed)
 	return d
 }
 
@@ -54,29 +56,39 @@ type Attempt struct {
 // As in go-redis, the kernel finds a dead peer of an idle connection after 45 s.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 5 * time.Second, Count: 3}
 
-// Dial can be used as the Dialer field of redis.Options.
+// Dial can be used as the Dialer field of redis.Options. After a TLS handshake has timed out, it may wait for other dials to
+// the same address (see pacer).
 func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	defer context.AfterFunc(d.closed, cancel)()
+	return d.pacer.dial(ctx, addr, func(ctx context.Context) dialResult { return d.connect(ctx, network, addr) })
+}
 
+// connect opens a connection. The Dialer's timeout limits only its TCP part, because a paced handshake may take longer.
+func (d *Dialer) connect(ctx context.Context, network, addr string) (r dialResult) {
 	d.note(Attempt{Addr: addr})
-	plain := net.Dialer{KeepAliveConfig: keepAlive}
-	conn, err := plain.DialContext(ctx, network, addr)
-	accepted := err == nil
+	plain := net.Dialer{Timeout: d.timeout, KeepAliveConfig: keepAlive}
+	began := time.Now()
+	r.conn, r.err = plain.DialContext(ctx, network, addr)
+	r.roundTrip = time.Since(began)
+	accepted := r.err == nil
 	if accepted && d.UsesTLS() {
 		d.note(Attempt{Addr: addr, Accepted: true})
-		conn, err = handshake(ctx, conn, addr, d.tls())
+		config := d.tls()
+		began = time.Now()
+		r.conn, r.err = handshake(ctx, r.conn, addr, config)
+		r.handshake = time.Since(began)
 	}
-	if err != nil {
+	if r.err != nil {
 		d.note(Attempt{Addr: addr, Accepted: accepted, ended: time.Now()})
-		return nil, err
+		return r
 	}
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.unreached, addr)
-	return conn, nil
+	return r
 }
 
 // Unreached returns the last dial to each address, if that dial is still in flight or has failed since the given time.
