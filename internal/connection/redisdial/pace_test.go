@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -270,7 +271,37 @@ func TestPacer_treats_an_overloaded_server_that_falls_silent_as_hanging(t *testi
 }
 
 func TestPacer_accepts_a_slow_link(t *testing.T) {
-	t.Run("behind a proxy, after a minute", func(t *testing.T) {
+	t.Run("that was always slow", func(t *testing.T) {
+		testPacer(t, func(_ *testing.T, c pacedClient) {
+			for _, handshake := range []time.Duration{2 * time.Second, 400 * time.Millisecond} {
+				c.take(handshake)
+				_ = c.dial(time.Minute)
+			}
+			c.take(800 * time.Millisecond)
+			_, _ = c.dial(time.Millisecond), c.dial(time.Second)
+			if !c.dialsTakeTurns() {
+				t.Error("a handshake counts as quick, although it took twice as long as the quickest")
+			}
+			synctest.Sleep(10 * time.Second) // until the last of those handshakes has ended
+			c.take(600 * time.Millisecond)
+			_ = c.dial(maxPause)
+			c.wantFreeDials()
+		})
+	})
+	t.Run("also for the dials that wait when the minute ends", func(t *testing.T) {
+		testPacer(t, func(t *testing.T, c pacedClient) {
+			c.overload()
+			synctest.Sleep(paceFor - 5*time.Second)
+			c.hang()
+			_ = c.dial(time.Millisecond) // takes a turn of 8 s
+			c.take(time.Millisecond)
+			time.AfterFunc(2*time.Second, func() { _ = c.dial(time.Second) })
+			if err := c.dial(3 * time.Second); err != nil {
+				t.Error(err)
+			}
+		})
+	})
+	t.Run("that has become slow, after a minute", func(t *testing.T) {
 		testPacer(t, func(_ *testing.T, c pacedClient) {
 			c.overload()
 			c.keepDialing(paceFor - 5*time.Second)
@@ -317,6 +348,46 @@ func TestPacer_pauses_no_longer_than_an_overload_has_lasted(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestPacer_does_not_count_a_quick_time_as_part_of_an_overload(t *testing.T) {
+	t.Parallel()
+	for range 50 { // because the pauses are random
+		synctest.Test(t, func(t *testing.T) {
+			c := pacedClient{tlsServer: &tlsServer{}, t: t, pacer: newPacer(t.Context())}
+			c.overload()
+			c.take(time.Millisecond)
+			_ = c.dial(maxPause)
+			synctest.Sleep(40 * time.Second)
+			c.take(2 * time.Second)
+			_, _ = c.dial(time.Second), c.dial(time.Minute)
+			c.take(time.Millisecond)
+			if err := c.dial(6100 * time.Millisecond); err != nil { // both overloads have lasted up to 6 s together
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestPacer_does_not_take_a_failed_handshake_for_the_quickest(t *testing.T) {
+	t.Parallel()
+	p := newPacer(t.Context())
+	p.record("redis", dialResult{handshake: time.Second})
+	p.record("redis", dialResult{handshake: time.Millisecond, err: syscall.ECONNRESET})
+	if r := p.record("redis", dialResult{handshake: time.Second}); !r.isQuick() {
+		t.Errorf("%+v is not quick", r)
+	}
+}
+
+func TestPacer_remembers_a_bounded_number_of_addresses(t *testing.T) {
+	t.Parallel()
+	p := newPacer(t.Context())
+	for port := range 3 * maxAddresses {
+		p.record(strconv.Itoa(port), dialResult{handshake: time.Millisecond})
+	}
+	if got := len(p.quickest); got == 0 || got > maxAddresses {
+		t.Errorf("got %d addresses", got)
 	}
 }
 

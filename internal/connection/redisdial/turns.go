@@ -27,8 +27,8 @@ type turns struct {
 	unclaimed chan net.Conn // passes on a connection whose caller has given up
 
 	mu           sync.Mutex
-	slowReplies  int // 0 while the server is silent
-	firstReplyAt time.Time
+	slowReplies  int       // 0 while the server is silent
+	firstReplyAt time.Time // the start of the overload, moved by discount
 }
 
 func newTurns() *turns {
@@ -46,6 +46,13 @@ func (t *turns) isSilent() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.slowReplies == 0
+}
+
+// discount keeps a time in which the server was quick from counting as part of the overload.
+func (t *turns) discount(quickFor time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.firstReplyAt = t.firstReplyAt.Add(quickFor)
 }
 
 // take returns the result of a dial that continues if the caller gives up. Only closed cancels that dial.
@@ -106,7 +113,7 @@ func (t *turns) pauseAfter(r dialResult, wasSilent bool) time.Duration {
 	case !wasSilent:
 		t.slowReplies++
 		doublings := min(t.slowReplies+1, 16) // without this bound, the shift would eventually overflow
-		return rand.N(min(r.handshake<<doublings, time.Since(t.firstReplyAt), maxPause) + 1)
+		return rand.N(max(min(r.handshake<<doublings, time.Since(t.firstReplyAt), maxPause), 1))
 	}
 	return 0
 }
