@@ -61,6 +61,8 @@ func TestStatusesAgreeWithHistoryDespiteLookalikes(t *testing.T) {
 	t.Parallel()
 	ctx := testContext(t)
 	s := newSetup(t, redistest.Shared(t).URL())
+	stalls := newStallDetector()
+	s.client = dialSetup(t, client.Options{Plugins: []client.Plugin{s.plugin, stalls.plugin()}}).client
 	s.startWorker(t, sdkworker.Options{Interceptors: []interceptor.WorkerInterceptor{new(wrapsPending)}}, func(r sdkworker.Registry) {
 		r.RegisterWorkflow(lookalikes)
 		register(r, "end", func(_ context.Context, ending string) error {
@@ -82,6 +84,7 @@ func TestStatusesAgreeWithHistoryDespiteLookalikes(t *testing.T) {
 	must(t, err)
 	ofSource, err := worker.NewStatusSource(s.client, nil).States(ctx, run.GetID())
 	must(t, err)
+	hasLostTask := stalls.hasLostTask(run.GetID(), s.history(ctx, t, run))
 
 	for name, events := range map[string][]notifier.Event{"log": published, "snapshot": snapshot, "source": ofSource} {
 		var state notifier.Workflow
@@ -95,7 +98,9 @@ func TestStatusesAgreeWithHistoryDespiteLookalikes(t *testing.T) {
 			t.Errorf("%s: the run has started after %v; want its delay of %v", name, waited, delay)
 		}
 		for _, task := range state.Tasks {
-			if hasFailed := task.Status == notifier.StatusFailed; hasFailed == (task.Name == "repeated") {
+			// A last attempt times out if a busy server loses its task.
+			hasFailed := task.Status == notifier.StatusFailed || hasLostTask && task.Status == notifier.StatusTimedOut
+			if hasFailed == (task.Name == "repeated") {
 				t.Errorf("%s: the task %q is %s; want FAILED for all tasks but the repeated one", name, task.Name, task.Status)
 			}
 		}
