@@ -63,12 +63,10 @@
 // read_timeout. If it takes over a second, activities wait for some seconds after a worker has started or lost its
 // connections.
 //
-// After a TLS handshake has timed out, the client spaces out its connections to that server, so that Redis can catch up.
-// That ends when a handshake takes at most 100 ms longer than the distance explains, or a minute after the last timeout.
-// Until then, the client needs up to 3 s to find a server that has replaced a silent one at the same address, or 8 s after
-// an overload. If Redis responds to the handshakes, but slowly, new connections can be delayed for as long again as that
-// has lasted, up to 30 s. A lock with a short TTL can expire meanwhile. Behind a proxy, a distant Redis seems slow to a
-// client whose very first handshake has timed out.
+// With TLS, a timeout of a new connection makes the client test that server before further handshakes, so that an overloaded
+// Redis can catch up. The test is a handshake that offers no cipher suite, which Redis logs as "Error accepting a client
+// connection". New connections wait while the server is slow to reject it, and for at most 2 s afterwards. If the server stays
+// slow for about 40 s, they go ahead anyway.
 //
 // On Windows, the plugin replaces dead connections only as far as it does for [Options.Client].
 //

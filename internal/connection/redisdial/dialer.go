@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -24,7 +25,7 @@ type Dialer struct {
 	tls     func() *tls.Config
 	closed  context.Context // done after Close
 	close   context.CancelFunc
-	pacer   *pacer
+	pacer   pacer
 
 	mu        sync.Mutex
 	unreached map[string]Attempt // the last failed or unfinished dial for each address
@@ -35,7 +36,6 @@ type Dialer struct {
 func NewDialer(timeout time.Duration, tlsConfig func() *tls.Config) *Dialer {
 	d := &Dialer{timeout: timeout, tls: tlsConfig, unreached: make(map[string]Attempt)}
 	d.closed, d.close = context.WithCancel(context.Background())
-	d.pacer = newPacer(d.closed)
 	return d
 }
 
@@ -56,39 +56,58 @@ type Attempt struct {
 // As in go-redis, the kernel finds a dead peer of an idle connection after 45 s.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 5 * time.Second, Count: 3}
 
-// Dial can be used as the Dialer field of redis.Options. After a TLS handshake has timed out, it may wait for other dials to
-// the same address (see pacer).
+// Dial can be used as the Dialer field of redis.Options. With TLS, it may wait for a busy server after another dial has timed
+// out (see pacer).
 func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	defer context.AfterFunc(d.closed, cancel)()
-	return d.pacer.dial(ctx, addr, func(ctx context.Context) dialResult { return d.connect(ctx, network, addr) })
+	if err := d.pacer.wait(ctx, addr, func() timing { return d.knock(network, addr) }); err != nil {
+		return nil, err
+	}
+	conn, t := d.connect(ctx, network, addr, d.tls)
+	if d.UsesTLS() && os.IsTimeout(t.err) {
+		d.pacer.noteTimeout(addr)
+	}
+	return conn, t.err
 }
 
-// connect opens a connection. The Dialer's timeout limits only its TCP part, because a paced handshake may take longer.
-func (d *Dialer) connect(ctx context.Context, network, addr string) (r dialResult) {
+// knock measures how long the server takes to reject a handshake that offers no cipher suite. That needs no cryptography, but
+// waits in the same queue as other handshakes, and takes the same route through a proxy.
+func (d *Dialer) knock(network, addr string) timing {
+	ctx, cancel := context.WithTimeout(d.closed, d.timeout)
+	defer cancel()
+	_, t := d.connect(ctx, network, addr, func() *tls.Config {
+		// The cipher suites of TLS 1.3 cannot be turned off.
+		return &tls.Config{ServerName: d.tls().ServerName, MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{}}
+	})
+	return t
+}
+
+// connect opens a connection, which is encrypted unless tlsConfig is nil.
+func (d *Dialer) connect(ctx context.Context, network, addr string, tlsConfig func() *tls.Config) (conn net.Conn, t timing) {
 	d.note(Attempt{Addr: addr})
-	plain := net.Dialer{Timeout: d.timeout, KeepAliveConfig: keepAlive}
+	plain := net.Dialer{KeepAliveConfig: keepAlive}
 	began := time.Now()
-	r.conn, r.err = plain.DialContext(ctx, network, addr)
-	r.roundTrip = time.Since(began)
-	accepted := r.err == nil
-	if accepted && d.UsesTLS() {
+	conn, t.err = plain.DialContext(ctx, network, addr)
+	t.roundTrip = time.Since(began)
+	accepted := t.err == nil
+	if accepted && tlsConfig != nil {
 		d.note(Attempt{Addr: addr, Accepted: true})
-		config := d.tls()
+		config := tlsConfig()
 		began = time.Now()
-		r.conn, r.err = handshake(ctx, r.conn, addr, config)
-		r.handshake = time.Since(began)
+		conn, t.err = handshake(ctx, conn, addr, config)
+		t.handshake = time.Since(began)
 	}
-	if r.err != nil {
+	if t.err != nil {
 		d.note(Attempt{Addr: addr, Accepted: accepted, ended: time.Now()})
-		return r
+		return nil, t
 	}
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.unreached, addr)
-	return r
+	return conn, t
 }
 
 // Unreached returns the last dial to each address, if that dial is still in flight or has failed since the given time.

@@ -79,66 +79,6 @@ func TestDialer_Close_ends_a_dial_in_flight(t *testing.T) {
 	}
 }
 
-func TestDialer_paces_dials_after_a_handshake_has_timed_out(t *testing.T) {
-	t.Parallel()
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = listener.Close() })
-	dialer := redisdial.NewDialer(time.Minute, func() *tls.Config { return &tls.Config{MinVersion: tls.VersionTLS13} })
-	t.Cleanup(dialer.Close)
-	// dial ends its context with the error cause once the handshake has started. It returns the server's end.
-	dial := func(cause error) net.Conn {
-		ctx := endingContext{Context: t.Context(), done: make(chan struct{}), err: cause}
-		failed := make(chan error)
-		go func() {
-			_, err := dialer.Dial(ctx, "tcp", listener.Addr().String())
-			failed <- err
-		}()
-		conn, err := listener.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		_, _ = conn.Read(make([]byte, 1))
-		close(ctx.done)
-		if err := <-failed; !errors.Is(err, cause) {
-			t.Fatalf("got %v; want %v", err, cause)
-		}
-		return conn
-	}
-
-	dial(context.DeadlineExceeded)
-	paced := dial(context.Canceled)
-	if got := dialer.Unreached(time.Now().Add(time.Hour)); len(got) != 1 || !got[0].Accepted {
-		t.Errorf("got the dials %+v in flight; want a handshake that outlives its caller", got)
-	}
-	dialer.Close()
-	_ = paced.SetReadDeadline(time.Now().Add(15 * time.Second))
-	if _, err := io.Copy(io.Discard, paced); err != nil {
-		t.Errorf("got %v; want Close to end the handshake", err)
-	}
-}
-
-// endingContext lets a test decide when a deadline passes.
-type endingContext struct {
-	context.Context
-	done chan struct{}
-	err  error
-}
-
-func (c endingContext) Done() <-chan struct{} { return c.done }
-
-func (c endingContext) Err() error {
-	select {
-	case <-c.done:
-		return c.err
-	default:
-		return nil
-	}
-}
-
 // configsWithoutClientCertificate returns the settings of a server that requires a certificate, and of a client that
 // trusts the server but has none.
 func configsWithoutClientCertificate(t *testing.T) (server, client *tls.Config) {

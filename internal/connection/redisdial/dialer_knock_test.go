@@ -1,0 +1,98 @@
+package redisdial
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"net"
+	"net/http/httptest"
+	"os"
+	"testing"
+	"time"
+)
+
+// tlsServer returns the address of a server, a Dialer that trusts it, and the handshakes that the server sees.
+func tlsServer(t *testing.T) (addr string, d *Dialer, hellos <-chan *tls.ClientHelloInfo) {
+	t.Helper()
+	seen := make(chan *tls.ClientHelloInfo, 100)
+	server := httptest.NewUnstartedServer(nil)
+	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	server.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
+	server.TLS.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) { seen <- hello; return server.TLS, nil }
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool(), ServerName: "example.com"}
+	config.RootCAs.AddCert(server.Certificate())
+	d = NewDialer(time.Minute, func() *tls.Config { return config })
+	t.Cleanup(d.Close)
+	return server.Listener.Addr().String(), d, seen
+}
+
+// failDial dials with a context that has ended.
+func failDial(t *testing.T, d *Dialer, addr string, byTimeout bool) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if byTimeout {
+		ctx, cancel = context.WithTimeout(t.Context(), 0)
+		defer cancel()
+	}
+	if _, err := d.Dial(ctx, "tcp", addr); err == nil {
+		t.Fatal("the dial has succeeded")
+	}
+}
+
+func TestDialer_knocks_before_a_handshake_after_a_timeout(t *testing.T) {
+	t.Parallel()
+	addr, d, hellos := tlsServer(t)
+	failDial(t, d, addr, true)
+	d.pacer.gates[addr].expires = time.Now().Add(time.Hour) // for a busy machine
+	conn, err := d.Dial(t.Context(), "tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	if knock := <-hellos; len(knock.CipherSuites) != 0 || knock.ServerName != "example.com" {
+		t.Errorf("got the cipher suites %v and the name %q; want none, and the name by which a proxy routes", knock.CipherSuites, knock.ServerName)
+	}
+}
+
+func TestDialer_is_paced_only_by_timeouts_with_TLS(t *testing.T) {
+	t.Parallel()
+	addr, encrypted, _ := tlsServer(t)
+	plain := NewDialer(time.Minute, nil)
+	failDial(t, encrypted, addr, false)
+	failDial(t, plain, addr, true)
+	if len(encrypted.pacer.gates) != 0 || len(plain.pacer.gates) != 0 {
+		t.Errorf("got %d gates after a cancellation, and %d without TLS", len(encrypted.pacer.gates), len(plain.pacer.gates))
+	}
+}
+
+func TestDialer_knock_measures_TCP_and_TLS(t *testing.T) {
+	t.Parallel()
+	addr, d, _ := tlsServer(t)
+	began := time.Now()
+	got := d.knock("tcp", addr)
+	if took := time.Since(began); got.err == nil || got.roundTrip <= 0 || got.handshake <= 0 || got.roundTrip+got.handshake > took {
+		t.Errorf("got %+v in %v; want a rejection", got, took)
+	}
+}
+
+func TestDialer_knock_ends_with_the_timeout_or_Close(t *testing.T) {
+	t.Parallel()
+	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = silent.Close() })
+	config := func() *tls.Config { return &tls.Config{MinVersion: tls.VersionTLS13} }
+	if got := NewDialer(10*ms, config).knock("tcp", silent.Addr().String()); !os.IsTimeout(got.err) {
+		t.Errorf("got %v; want a timeout", got.err)
+	}
+	d := NewDialer(time.Minute, config)
+	time.AfterFunc(10*ms, d.Close)
+	if got := d.knock("tcp", silent.Addr().String()); os.IsTimeout(got.err) {
+		t.Errorf("got %v; want Close to end the knock", got.err)
+	}
+}
