@@ -18,8 +18,9 @@ import (
 // dataLoss records when a fault has lost data, and what the server had just before.
 type dataLoss struct {
 	lostAt         atomic.Pointer[time.Time]
-	releasedHolds  sync.Map // by token
-	storedPayloads sync.Map // by id
+	resumedAt      atomic.Pointer[time.Time] // when a frozen master resumed
+	releasedHolds  sync.Map                  // by token
+	storedPayloads sync.Map                  // by id
 }
 
 // losesData reports whether the data servers lose writes that they have acknowledged.
