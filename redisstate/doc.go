@@ -64,9 +64,9 @@
 // connections.
 //
 // With TLS, a timeout of a new connection makes the client test that server before further handshakes, so that an overloaded
-// Redis can catch up. The test is a handshake that offers no cipher suite, which Redis logs as "Error accepting a client
-// connection". New connections wait while the server is slow to reject it, and for at most 2 s afterwards. If the server stays
-// slow for about 40 s, they go ahead anyway.
+// Redis can catch up. The test is a handshake that Redis rejects at little cost, and logs as "Error accepting a client
+// connection". While these tests are slow, new connections wait, and can time out. After a minute of that at most, the client
+// tries real handshakes again. Open connections are not affected.
 //
 // On Windows, the plugin replaces dead connections only as far as it does for [Options.Client].
 //

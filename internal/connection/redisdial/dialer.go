@@ -67,20 +67,25 @@ func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 	}
 	conn, t := d.connect(ctx, network, addr, d.tls)
 	if d.UsesTLS() && os.IsTimeout(t.err) {
-		d.pacer.noteTimeout(addr)
+		d.pacer.noteTimeout(addr, t)
 	}
 	return conn, t.err
 }
 
-// knock measures how long the server takes to reject a handshake that offers no cipher suite. That needs no cryptography, but
-// waits in the same queue as other handshakes, and takes the same route through a proxy.
+// knock measures how long the server takes to reject a handshake. That needs no cryptography, but waits in the same queue as
+// other handshakes. The request is well-formed, so that a proxy routes it like the others.
 func (d *Dialer) knock(network, addr string) timing {
 	ctx, cancel := context.WithTimeout(d.closed, d.timeout)
 	defer cancel()
-	_, t := d.connect(ctx, network, addr, func() *tls.Config {
-		// The cipher suites of TLS 1.3 cannot be turned off.
-		return &tls.Config{ServerName: d.tls().ServerName, MaxVersion: tls.VersionTLS12, CipherSuites: []uint16{}}
+	conn, t := d.connect(ctx, network, addr, func() *tls.Config {
+		config := d.tls().Clone()
+		config.MinVersion = tls.VersionTLS13
+		config.CurvePreferences = []tls.CurveID{tls.MLKEM1024} // neither OpenSSL nor Go accepts it by default
+		return config
 	})
+	if t.err == nil {
+		_ = conn.Close()
+	}
 	return t
 }
 
@@ -88,14 +93,13 @@ func (d *Dialer) knock(network, addr string) timing {
 func (d *Dialer) connect(ctx context.Context, network, addr string, tlsConfig func() *tls.Config) (conn net.Conn, t timing) {
 	d.note(Attempt{Addr: addr})
 	plain := net.Dialer{KeepAliveConfig: keepAlive}
-	began := time.Now()
+	t.began = time.Now()
 	conn, t.err = plain.DialContext(ctx, network, addr)
-	t.roundTrip = time.Since(began)
 	accepted := t.err == nil
 	if accepted && tlsConfig != nil {
 		d.note(Attempt{Addr: addr, Accepted: true})
 		config := tlsConfig()
-		began = time.Now()
+		began := time.Now()
 		conn, t.err = handshake(ctx, conn, addr, config)
 		t.handshake = time.Since(began)
 	}

@@ -13,16 +13,16 @@ import (
 )
 
 // tlsServer returns the address of a server, a Dialer that trusts it, and the handshakes that the server sees.
-func tlsServer(t *testing.T) (addr string, d *Dialer, hellos <-chan *tls.ClientHelloInfo) {
+func tlsServer(t *testing.T, keyExchanges ...tls.CurveID) (addr string, d *Dialer, hellos <-chan *tls.ClientHelloInfo) {
 	t.Helper()
 	seen := make(chan *tls.ClientHelloInfo, 100)
 	server := httptest.NewUnstartedServer(nil)
 	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
-	server.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
+	server.TLS = &tls.Config{MinVersion: tls.VersionTLS12, CurvePreferences: keyExchanges}
 	server.TLS.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) { seen <- hello; return server.TLS, nil }
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	config := &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: x509.NewCertPool(), ServerName: "example.com"}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool(), ServerName: "example.com"}
 	config.RootCAs.AddCert(server.Certificate())
 	d = NewDialer(time.Minute, func() *tls.Config { return config })
 	t.Cleanup(d.Close)
@@ -53,8 +53,8 @@ func TestDialer_knocks_before_a_handshake_after_a_timeout(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	if knock := <-hellos; len(knock.CipherSuites) != 0 || knock.ServerName != "example.com" {
-		t.Errorf("got the cipher suites %v and the name %q; want none, and the name by which a proxy routes", knock.CipherSuites, knock.ServerName)
+	if knock := <-hellos; len(knock.SupportedCurves) != 1 || knock.ServerName != "example.com" {
+		t.Errorf("got %v and the name %q; want one key exchange, and the name by which a proxy routes", knock.SupportedCurves, knock.ServerName)
 	}
 }
 
@@ -69,13 +69,27 @@ func TestDialer_is_paced_only_by_timeouts_with_TLS(t *testing.T) {
 	}
 }
 
-func TestDialer_knock_measures_TCP_and_TLS(t *testing.T) {
+func TestDialer_knock_measures_a_rejection(t *testing.T) {
 	t.Parallel()
 	addr, d, _ := tlsServer(t)
 	began := time.Now()
 	got := d.knock("tcp", addr)
-	if took := time.Since(began); got.err == nil || got.roundTrip <= 0 || got.handshake <= 0 || got.roundTrip+got.handshake > took {
+	if took := time.Since(began); got.err == nil || got.began.Before(began) || got.handshake <= 0 || got.handshake > took {
 		t.Errorf("got %+v in %v; want a rejection", got, took)
+	}
+}
+
+func TestDialer_knock_closes_a_connection_that_the_server_accepts(t *testing.T) {
+	t.Parallel()
+	addr, d, hellos := tlsServer(t, tls.MLKEM1024)
+	if got := d.knock("tcp", addr); got.err != nil {
+		t.Fatal(got.err)
+	}
+	serversEnd := (<-hellos).Conn
+	for deadline := time.Now().Add(15 * time.Second); serversEnd.SetWriteDeadline(deadline) == nil; <-time.After(ms) {
+		if time.Now().After(deadline) {
+			t.Fatal("the connection is still open")
+		}
 	}
 }
 

@@ -2,6 +2,8 @@ package redisdial
 
 import (
 	"context"
+	"net"
+	"os"
 	"sync"
 	"time"
 )
@@ -25,10 +27,11 @@ type gate struct {
 	gauge   gauge
 	isOpen  bool
 	expires time.Time
+	tcpErr  error // of the last dial or knock, if it did not get as far as TLS
 }
 
 func newGate() *gate {
-	return &gate{turn: make(chan struct{}, 1), admitted: make(chan struct{}), opened: make(chan struct{})}
+	return &gate{turn: make(chan struct{}, 1), admitted: make(chan struct{}), opened: make(chan struct{}), gauge: newGauge()}
 }
 
 // pass returns nil when a handshake may start. A knock outlives the dial that starts it, because it may need more time than
@@ -46,11 +49,21 @@ func (g *gate) pass(ctx context.Context, knock func() timing) error {
 		case <-g.admitted:
 			return nil
 		case <-ctx.Done():
-			return ctx.Err()
+			return g.explain(ctx.Err())
 		case g.turn <- struct{}{}:
 			go g.takeTurn(knock)
 		}
 	}
+}
+
+// explain returns the error of a dial whose context has ended at the gate. Like an error of TCP, it shows that nothing was sent.
+func (g *gate) explain(ctxErr error) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if os.IsTimeout(ctxErr) && os.IsTimeout(g.tcpErr) {
+		return g.tcpErr
+	}
+	return &net.OpError{Op: "dial", Net: "tcp", Err: ctxErr}
 }
 
 func (g *gate) takeTurn(knock func() timing) {
@@ -72,6 +85,7 @@ func (g *gate) judge(t timing) verdict {
 	if g.isOpen {
 		return verdict{}
 	}
+	g.tcpErr = t.tcpErr()
 	v := g.gauge.judge(t)
 	if v.dials == 0 {
 		g.expires = time.Now().Add(gateLife)
@@ -83,12 +97,12 @@ func (g *gate) judge(t timing) verdict {
 	return v
 }
 
-// extend keeps a gate that is not open from expiring.
-func (g *gate) extend() {
+// noteTimeout records a dial that has timed out. That keeps the gate from expiring, unless it is open.
+func (g *gate) noteTimeout(t timing) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.isOpen {
-		g.expires = time.Now().Add(gateLife)
+		g.tcpErr, g.expires = t.tcpErr(), time.Now().Add(gateLife)
 	}
 }
 

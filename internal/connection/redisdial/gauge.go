@@ -8,23 +8,33 @@ import (
 )
 
 const (
-	// maxLag is how long a quick knock may wait for the server. It has to be short, because all workers that knock within that
-	// time start a handshake, and Redis 7.0 serves no open connection while new ones wait.
-	maxLag = 20 * time.Millisecond
+	// maxLag is how long a quick knock may take. A server that is busy with commands has no use for a stricter limit.
+	maxLag = 500 * time.Millisecond
+	// maxLagInOverload replaces maxLag. It has to be short, because all workers that knock within that time start a handshake,
+	// and Redis 7.0 serves no open connection while new ones wait.
+	maxLagInOverload = 20 * time.Millisecond
 	// The pause after a slow knock is random, so that the workers do not return together. Its limit is between these two.
 	minBackoff, maxBackoff = 100 * time.Millisecond, 2 * time.Second
 	// After this many quick knocks in a row, the server has recovered. Each admits twice as many dials as the one before.
 	enoughQuickKnocks = 7
-	// After this many slow or unanswered knocks in a row, holding back the handshakes has not helped. The server may be slow for
-	// another reason, or a firewall may drop the knocks.
-	enoughBadKnocks = 32
+	// A gate opens anyway after a random time between these two, because the server may be slow for another reason, or a firewall
+	// may drop the knocks. The first response restarts that time.
+	minHold, maxHold = 30 * time.Second, time.Minute
 )
 
 // timing describes a handshake or a knock.
 type timing struct {
 	err       error
-	roundTrip time.Duration // how long TCP took, for which the kernel responds even if Redis is busy
+	began     time.Time
 	handshake time.Duration // how long TLS took; 0 if it did not start
+}
+
+// tcpErr returns the error if TLS did not start, and otherwise nil.
+func (t timing) tcpErr() error {
+	if t.handshake > 0 {
+		return nil
+	}
+	return t.err
 }
 
 // verdict is what follows from a knock.
@@ -34,59 +44,64 @@ type verdict struct {
 	opens bool          // the gate is no longer of use
 }
 
-type knockKind int
-
-const (
-	unanswered knockKind = iota
-	slow
-	quick
-)
-
-// gauge estimates from knocks how many handshakes a server has time for. The zero value is ready to use.
+// gauge estimates from knocks how many handshakes a server has time for.
 type gauge struct {
-	distance time.Duration    // the shortest round trip of TCP, since a busy client measures longer ones; 0 if it is unknown
-	recent   [3]time.Duration // how long the last responses took
-	kind     knockKind        // of the last knock
-	inARow   int              // the number of knocks of that kind
-	backoff  time.Duration
+	holdUntil    time.Time
+	respondedAt  time.Time // when the server first responded to a knock; zero until then
+	isOverloaded bool
+	recent       [3]time.Duration // how long the last responses took
+	quickInARow  int
+	backoff      time.Duration
 }
 
-// judge records a knock, and returns its verdict.
+func newGauge() gauge { return gauge{holdUntil: endOfHold()} }
+
+func endOfHold() time.Time { return time.Now().Add(minHold + rand.N(maxHold-minHold)) }
+
+// judge records a knock that has just ended, and returns its verdict.
 func (g *gauge) judge(t timing) verdict {
-	if t.handshake == 0 && !os.IsTimeout(t.err) {
-		return verdict{dials: 1 << enoughQuickKnocks} // they will fail in the same way, and report why
+	isAnswered := !os.IsTimeout(t.err)
+	if isAnswered && t.tcpErr() != nil {
+		return verdict{dials: 1 << enoughQuickKnocks} // TCP has failed, and they will report why
 	}
-	if kind := g.classify(t); kind != g.kind {
-		g.kind, g.inARow = kind, 0
-	}
-	g.inARow++
+	g.record(t, isAnswered)
 	switch {
-	case g.kind == quick && g.inARow >= enoughQuickKnocks, g.inARow >= enoughBadKnocks:
+	case g.quickInARow >= enoughQuickKnocks, time.Now().After(g.holdUntil):
 		return verdict{opens: true}
-	case g.kind == quick:
+	case g.quickInARow > 0:
 		g.backoff /= 2
-		return verdict{dials: 1 << (g.inARow - 1)}
-	case g.kind == unanswered, t.roundTrip+t.handshake > maxTurn: // its turn is over; a hang leaves several such knocks
+		return verdict{dials: 1 << (g.quickInARow - 1)}
+	case !isAnswered, time.Since(t.began) > maxTurn: // its turn is over; a hang leaves several such knocks
 		return verdict{}
 	}
 	g.backoff = min(max(2*g.backoff, minBackoff), maxBackoff)
 	return verdict{pause: rand.N(g.backoff)}
 }
 
-// classify records the times of a knock, and returns its kind. A knock is quick if distance explains it. TCP shows the distance
-// only as far as the next proxy. But distance is steady, whereas a queue grows and shrinks.
-func (g *gauge) classify(t timing) knockKind {
-	wasRepeated := t.roundTrip >= time.Second // TCP tries again after a second, as when Redis' backlog is full
-	if t.handshake > 0 && !wasRepeated && (g.distance == 0 || t.roundTrip < g.distance) {
-		g.distance = t.roundTrip
+func (g *gauge) record(t timing, isAnswered bool) {
+	// A hang delays only the knocks that began before its end.
+	if !g.respondedAt.IsZero() && !t.began.Before(g.respondedAt) && (!isAnswered || t.handshake > maxLag) {
+		g.isOverloaded = true
 	}
-	if os.IsTimeout(t.err) {
-		return unanswered
+	if isAnswered {
+		g.recent = [...]time.Duration{t.handshake, g.recent[0], g.recent[1]}
+		if g.respondedAt.IsZero() {
+			g.respondedAt, g.holdUntil = time.Now(), endOfHold()
+		}
 	}
-	g.recent = [...]time.Duration{t.handshake, g.recent[0], g.recent[1]}
-	isSteady := slices.Max(g.recent[:])-slices.Min(g.recent[:]) <= maxLag
-	if isSteady || t.handshake <= 2*g.distance+maxLag {
-		return quick
+	if isAnswered && g.isLastQuick() {
+		g.quickInARow++
+	} else {
+		g.quickInARow = 0
 	}
-	return slow
+}
+
+// isLastQuick reports whether the last response was quick, apart from the distance. Distance is steady, whereas a queue grows
+// and shrinks.
+func (g *gauge) isLastQuick() bool {
+	limit := maxLag
+	if g.isOverloaded {
+		limit = maxLagInOverload
+	}
+	return g.recent[0] <= limit || slices.Max(g.recent[:])-slices.Min(g.recent[:]) <= maxLagInOverload
 }

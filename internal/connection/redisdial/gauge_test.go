@@ -6,100 +6,137 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
-func answeredIn(handshakes ...time.Duration) (knocks []timing) {
+// A step is a knock, with the time that it takes. Its field began is set when it is played.
+type step struct {
+	timing
+
+	tcp        time.Duration
+	beganEarly bool // it was in flight during the step before, and ends with it
+}
+
+func answeredIn(handshakes ...time.Duration) (steps []step) {
 	for _, d := range handshakes {
-		knocks = append(knocks, timing{roundTrip: ms, handshake: d, err: syscall.ECONNRESET})
+		steps = append(steps, step{handshake: d, err: syscall.ECONNRESET})
 	}
-	return knocks
+	return steps
 }
 
-// unsteady returns n slow knocks that still have their turn.
-func unsteady(n int) []timing {
-	return slices.Repeat(answeredIn(100*ms, 200*ms), n)[:n]
+func silent(n int) []step {
+	return slices.Repeat([]step{{handshake: time.Second, err: context.DeadlineExceeded}}, n)
 }
 
-func silent(n int) []timing {
-	return slices.Repeat([]timing{{roundTrip: ms, handshake: dialTimeout, err: context.DeadlineExceeded}}, n)
+// unsteady returns n knocks that are slow only in an overload.
+func unsteady(n int) []step { return slices.Repeat(answeredIn(100*ms, 200*ms), n)[:n] }
+
+// overload returns knocks that show an overload, and cause no pause.
+func overload() []step { return answeredIn(2*time.Second, 3*time.Second) }
+
+// endOfHang returns knocks that a server answers together.
+func endOfHang() []step {
+	steps := answeredIn(2700*ms, 1700*ms, 700*ms)
+	steps[1].beganEarly, steps[2].beganEarly = true, true
+	return steps
 }
 
-func lastVerdict(knocks ...[]timing) (v verdict) {
-	var g gauge
-	for _, t := range slices.Concat(knocks...) {
-		v = g.judge(t)
+// lastVerdict plays the steps to a new gauge. Call it inside of synctest.
+func lastVerdict(steps ...[]step) (v verdict) {
+	g := newGauge()
+	for _, s := range slices.Concat(steps...) {
+		if !s.beganEarly {
+			synctest.Sleep(s.tcp + s.handshake)
+		}
+		s.began = time.Now().Add(-s.tcp - s.handshake)
+		v = g.judge(s.timing)
 	}
 	return v
 }
 
-func TestGauge_admits_dials_if_distance_explains_a_knock(t *testing.T) {
+func TestGauge_admits_dials_after_a_quick_knock(t *testing.T) {
 	t.Parallel()
+	refusal := []step{{err: syscall.ECONNREFUSED}}
 	for name, test := range map[string]struct {
-		knocks []timing
-		dials  int
+		steps [][]step
+		dials int
 	}{
-		"a near server":                {answeredIn(20 * ms), 1},
-		"a queue":                      {answeredIn(30 * ms), 0},
-		"a distant server":             {[]timing{{roundTrip: 100 * ms, handshake: 220 * ms}}, 1},
-		"a distant queue":              {[]timing{{roundTrip: 100 * ms, handshake: 230 * ms}}, 0},
-		"a busy client":                {append(silent(1), timing{roundTrip: 100 * ms, handshake: 100 * ms}), 0},
-		"a client that was busy":       {[]timing{{roundTrip: 100 * ms, handshake: 900 * ms}, {roundTrip: ms, handshake: 100 * ms}}, 0},
-		"a full backlog":               {[]timing{{roundTrip: 1001 * ms, handshake: 900 * ms}}, 0},
-		"no reply from TCP":            {[]timing{{roundTrip: 500 * ms, err: os.ErrDeadlineExceeded}}, 0},
-		"a queue after that":           {[]timing{{roundTrip: 500 * ms, err: os.ErrDeadlineExceeded}, {roundTrip: time.Second, handshake: 900 * ms}}, 0},
-		"a steady time behind a proxy": {answeredIn(900*ms, 400*ms, 420*ms, 410*ms), 1},
-		"only two similar times":       {answeredIn(379*ms, 400*ms, 400*ms), 0},
-		"steady timeouts":              {silent(5), 0},
-		"quick knocks in a row":        {answeredIn(ms, ms, ms), 4},
-		"a slow knock among them":      {answeredIn(ms, ms, 90*ms, ms), 1},
-		"a refusal":                    {[]timing{{roundTrip: ms, err: syscall.ECONNREFUSED}}, 128},
+		"a server that is busy with commands": {[][]step{answeredIn(maxLag)}, 1},
+		"a queue":                             {[][]step{answeredIn(maxLag + ms)}, 0},
+		"a busy server after a hang":          {[][]step{silent(3), endOfHang(), unsteady(1)}, 1},
+		"a short queue in an overload":        {[][]step{overload(), answeredIn(30 * ms)}, 0},
+		"no queue in an overload":             {[][]step{overload(), answeredIn(20 * ms)}, 1},
+		"a short queue after new silence":     {[][]step{answeredIn(ms), silent(1), answeredIn(30 * ms)}, 0},
+		"a short queue after a full backlog":  {[][]step{answeredIn(ms), {{err: os.ErrDeadlineExceeded}}, answeredIn(30 * ms)}, 0},
+		"a distant server":                    {[][]step{answeredIn(2000*ms, 900*ms, 920*ms, 910*ms)}, 1},
+		"only two similar times":              {[][]step{answeredIn(879*ms, 900*ms, 900*ms)}, 0},
+		"silence":                             {[][]step{silent(5)}, 0},
+		"silence after a quick knock":         {[][]step{answeredIn(ms), silent(1)}, 0},
+		"quick knocks in a row":               {[][]step{unsteady(3)}, 4},
+		"a slow knock among them":             {[][]step{answeredIn(ms, ms, 900*ms, ms)}, 1},
+		"a refusal":                           {[][]step{refusal}, 128},
+		"a quick knock after refusals":        {[][]step{slices.Repeat(refusal, 10), answeredIn(ms)}, 1},
 	} {
-		if got := lastVerdict(test.knocks); got.dials != test.dials || got.opens {
-			t.Errorf("%s: got %+v; want %d dials", name, got, test.dials)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			if got := lastVerdict(test.steps...); got.dials != test.dials || got.opens {
+				t.Errorf("%s: got %+v; want %d dials", name, got, test.dials)
+			}
+		})
 	}
 }
 
-func TestGauge_opens_the_gate_after_many_knocks_of_one_kind(t *testing.T) {
+func TestGauge_opens_the_gate(t *testing.T) {
 	t.Parallel()
-	for name, knocks := range map[string][]timing{
-		"quick":      slices.Repeat(answeredIn(ms), enoughQuickKnocks),
-		"slow":       unsteady(enoughBadKnocks),
-		"unanswered": silent(enoughBadKnocks),
+	// mixed has quick, slow and unanswered knocks, and takes 3 s.
+	mixed := slices.Concat(answeredIn(ms, 1999*ms), silent(1))
+	for name, test := range map[string]struct {
+		steps    [][]step
+		min, max int // in how many of 200 runs, because the time is random
+	}{
+		"not after six quick knocks":   {[][]step{unsteady(enoughQuickKnocks - 1)}, 0, 0},
+		"after seven":                  {[][]step{unsteady(enoughQuickKnocks)}, 200, 200},
+		"not after 30 s of silence":    {[][]step{silent(30)}, 0, 0},
+		"in half the fleet after 45 s": {[][]step{silent(45)}, 40, 160},
+		"after a minute of silence":    {[][]step{silent(61)}, 200, 200},
+		"not 30 s after a hang":        {[][]step{silent(29), slices.Repeat(mixed, 10)}, 0, 0},
+		"a minute after a hang":        {[][]step{silent(29), slices.Repeat(mixed, 21)}, 200, 200},
 	} {
-		if lastVerdict(knocks[1:]).opens || !lastVerdict(knocks).opens {
-			t.Errorf("%s: want the gate to open with the last of %d knocks", name, len(knocks))
-		}
-	}
-	if lastVerdict(silent(enoughBadKnocks-1), unsteady(enoughBadKnocks-1)).opens {
-		t.Error("the knocks during a hang have counted for the overload after it")
-	}
-	if lastVerdict([]timing{{err: syscall.ECONNREFUSED}}, slices.Repeat(answeredIn(ms), enoughQuickKnocks-1)).opens {
-		t.Error("a refusal has counted as a quick knock")
+		synctest.Test(t, func(t *testing.T) {
+			opened := 0
+			for range 200 {
+				if lastVerdict(test.steps...).opens {
+					opened++
+				}
+			}
+			if opened < test.min || opened > test.max {
+				t.Errorf("%s: it has opened %d times; want %d to %d", name, opened, test.min, test.max)
+			}
+		})
 	}
 }
 
 func TestGauge_pauses_longer_with_each_slow_knock(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {
-		knocks []timing
-		limit  time.Duration
+		steps [][]step
+		limit time.Duration
 	}{
-		"silence":           {silent(3), 0},
-		"one slow knock":    {unsteady(1), minBackoff},
-		"three":             {unsteady(3), 4 * minBackoff},
-		"many":              {unsteady(20), maxBackoff},
-		"two quick between": {append(unsteady(20), answeredIn(ms, ms, 100*ms)...), maxBackoff / 2},
-		"the end of a hang": {answeredIn(4500*ms, 3500*ms, 2500*ms, 1500*ms, 500*ms), minBackoff},
-		"an early timeout":  {[]timing{{handshake: 500 * ms, err: context.DeadlineExceeded}}, 0},
+		"silence":           {[][]step{silent(3)}, 0},
+		"the end of a hang": {[][]step{endOfHang()}, minBackoff},
+		"a wait for TCP":    {[][]step{{{tcp: time.Second, handshake: 600 * ms}}}, 0},
+		"three slow knocks": {[][]step{overload(), unsteady(3)}, 4 * minBackoff},
+		"many":              {[][]step{overload(), unsteady(20)}, maxBackoff},
+		"two quick between": {[][]step{overload(), unsteady(20), answeredIn(ms, ms, 100*ms)}, maxBackoff / 2},
 	} {
-		var pauses []time.Duration
-		for range 1000 { // because they are random
-			pauses = append(pauses, lastVerdict(test.knocks).pause)
-		}
-		if shortest, longest := slices.Min(pauses), slices.Max(pauses); shortest > test.limit/4 || longest < test.limit*3/4 || longest > test.limit {
-			t.Errorf("%s: got pauses of %v to %v; want 0s to %v", name, shortest, longest, test.limit)
-		}
+		synctest.Test(t, func(t *testing.T) {
+			var pauses []time.Duration
+			for range 200 { // because they are random
+				pauses = append(pauses, lastVerdict(test.steps...).pause)
+			}
+			if shortest, longest := slices.Min(pauses), slices.Max(pauses); shortest > test.limit/4 || longest < test.limit*3/4 || longest > test.limit {
+				t.Errorf("%s: got pauses of %v to %v; want 0s to %v", name, shortest, longest, test.limit)
+			}
+		})
 	}
 }

@@ -31,7 +31,7 @@ func (p *pacer) wait(ctx context.Context, addr string, knock func() timing) erro
 }
 
 // noteTimeout puts a gate before addr, or extends the life of the one that is there.
-func (p *pacer) noteTimeout(addr string) {
+func (p *pacer) noteTimeout(addr string, t timing) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.removeExpired()
@@ -41,7 +41,7 @@ func (p *pacer) noteTimeout(addr string) {
 	if p.gates[addr] == nil {
 		p.gates[addr] = newGate()
 	}
-	p.gates[addr].extend()
+	p.gates[addr].noteTimeout(t)
 }
 
 func (p *pacer) removeExpired() {

@@ -2,6 +2,8 @@ package redisdial
 
 import (
 	"context"
+	"errors"
+	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -9,12 +11,16 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/compozy/temporal-redis/internal/connection/rediserr"
 )
 
 const (
 	ms          = time.Millisecond
 	dialTimeout = 5 * time.Second
 )
+
+var timedOut = timing{handshake: time.Second, err: context.DeadlineExceeded}
 
 // pacedClient dials a server whose knocks take a given time, for use with synctest. A dial to it has timed out.
 type pacedClient struct {
@@ -31,7 +37,7 @@ func testPacer(t *testing.T, knockTakes time.Duration, test func(t *testing.T, c
 	synctest.Test(t, func(t *testing.T) {
 		c := &pacedClient{t: t}
 		c.takes.Store(int64(knockTakes))
-		c.noteTimeout("redis")
+		c.noteTimeout("redis", timedOut)
 		defer synctest.Sleep(dialTimeout) // until the last knock has ended
 		test(t, c)
 	})
@@ -39,12 +45,12 @@ func testPacer(t *testing.T, knockTakes time.Duration, test func(t *testing.T, c
 
 func (c *pacedClient) knock() timing {
 	c.knocks.Add(1)
-	takes := time.Duration(c.takes.Load())
+	began, takes := time.Now(), time.Duration(c.takes.Load())
 	<-time.After(min(takes, dialTimeout))
 	if takes > dialTimeout {
-		return timing{handshake: dialTimeout, err: context.DeadlineExceeded}
+		return timing{began: began, handshake: dialTimeout, err: context.DeadlineExceeded}
 	}
-	return timing{handshake: takes, err: syscall.ECONNRESET}
+	return timing{began: began, handshake: takes, err: syscall.ECONNRESET}
 }
 
 // passesWithin reports whether a dial may start its handshake within the given time.
@@ -114,9 +120,12 @@ func TestPacer_pauses_after_a_slow_knock(t *testing.T) {
 	testPacer(t, 0, func(t *testing.T, c *pacedClient) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
-		err := c.wait(ctx, "redis", func() timing { return timing{handshake: time.Duration(1+c.knocks.Add(1)%2) * 100 * ms} })
-		if err == nil {
-			t.Errorf("a dial has passed, after %d knocks", c.knocks.Load())
+		err := c.wait(ctx, "redis", func() timing {
+			<-time.After(ms)
+			return timing{began: time.Now(), handshake: time.Duration(6+c.knocks.Add(1)%2) * 100 * ms}
+		})
+		if knocks := c.knocks.Load(); err == nil || knocks > 30 {
+			t.Errorf("got %v after %d knocks in 2 s; want a timeout, and few knocks", err, knocks)
 		}
 	})
 }
@@ -124,7 +133,7 @@ func TestPacer_pauses_after_a_slow_knock(t *testing.T) {
 func TestPacer_removes_a_gate_some_time_after_the_last_timeout(t *testing.T) {
 	testPacer(t, ms, func(t *testing.T, c *pacedClient) {
 		synctest.Sleep(gateLife - time.Second)
-		c.noteTimeout("redis")
+		c.noteTimeout("redis", timedOut)
 		synctest.Sleep(gateLife - time.Second)
 		if c.isFree() {
 			t.Error("the gate has expired early")
@@ -136,21 +145,58 @@ func TestPacer_removes_a_gate_some_time_after_the_last_timeout(t *testing.T) {
 	})
 }
 
+func TestPacer_keeps_its_gate_after_a_further_timeout(t *testing.T) {
+	testPacer(t, time.Hour, func(t *testing.T, c *pacedClient) {
+		c.passesWithin(ms)
+		c.noteTimeout("redis", timedOut)
+		if c.passesWithin(ms); c.knocks.Load() != 1 {
+			t.Errorf("got %d knocks; want the second dial to wait for the first knock", c.knocks.Load())
+		}
+	})
+}
+
+func TestPacer_reports_a_dial_that_has_only_waited_as_not_sent(t *testing.T) {
+	testPacer(t, time.Hour, func(t *testing.T, c *pacedClient) {
+		waitFor := func(d time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), d)
+			defer cancel()
+			return c.wait(ctx, "redis", c.knock)
+		}
+		if err := waitFor(ms); !os.IsTimeout(err) || rediserr.MayHaveRun(err) {
+			t.Errorf("got %v; want a timeout of a command that has not run", err)
+		}
+
+		noAddress := &net.OpError{Op: "dial", Err: &net.DNSError{IsTimeout: true}}
+		c.noteTimeout("redis", timing{err: noAddress})
+		if err := waitFor(ms); !errors.Is(err, noAddress) {
+			t.Errorf("got %v; want the error of DNS", err)
+		}
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := c.wait(canceled, "redis", c.knock); !errors.Is(err, context.Canceled) {
+			t.Errorf("got %v; want the cancellation", err)
+		}
+		if err := waitFor(2 * dialTimeout); errors.Is(err, noAddress) {
+			t.Errorf("got %v, although a knock has reached the server since", err)
+		}
+	})
+}
+
 // On a slow link, probes time out all the time, and other dials may have no time for both a knock and a handshake.
 func TestPacer_keeps_a_gate_open_for_a_while_despite_timeouts(t *testing.T) {
 	for name, knockTakes := range map[string]time.Duration{"a slow link": 4 * time.Second, "dropped knocks": time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			testPacer(t, knockTakes, func(t *testing.T, c *pacedClient) {
-				if got := c.countPasses(100, enoughBadKnocks*maxTurn+dialTimeout); got != 100 {
+				if got := c.countPasses(100, maxHold+dialTimeout); got != 100 {
 					t.Fatalf("got %d of 100 handshakes", got)
 				}
 				synctest.Sleep(gateLife - time.Second)
-				c.noteTimeout("redis")
+				c.noteTimeout("redis", timedOut)
 				if !c.isFree() {
 					t.Error("the gate has closed early")
 				}
 				synctest.Sleep(2 * time.Second)
-				c.noteTimeout("redis")
+				c.noteTimeout("redis", timedOut)
 				if c.isFree() {
 					t.Error("a new timeout has no effect")
 				}
@@ -173,9 +219,9 @@ func (s *queuingServer) request(ctx context.Context, cost time.Duration) timing 
 	s.mu.Unlock()
 	select {
 	case <-time.After(takes):
-		return timing{handshake: takes}
+		return timing{began: began, handshake: takes}
 	case <-ctx.Done():
-		return timing{handshake: time.Since(began), err: ctx.Err()}
+		return timing{began: began, handshake: time.Since(began), err: ctx.Err()}
 	}
 }
 
@@ -198,11 +244,11 @@ func TestPacer_lets_a_fleet_reconnect_after_a_hang(t *testing.T) {
 			if p.wait(ctx, "redis", knock) != nil {
 				return false
 			}
-			err := server.request(ctx, handshakeCost).err
-			if os.IsTimeout(err) {
-				p.noteTimeout("redis")
+			handshake := server.request(ctx, handshakeCost)
+			if os.IsTimeout(handshake.err) {
+				p.noteTimeout("redis", handshake)
 			}
-			return err == nil
+			return handshake.err == nil
 		}
 		var connected atomic.Int64
 		var fleet sync.WaitGroup
