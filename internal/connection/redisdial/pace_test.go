@@ -97,10 +97,10 @@ func TestPacer_sends_a_silent_server_one_knock_a_second(t *testing.T) {
 }
 
 func TestPacer_admits_twice_as_many_dials_with_each_quick_knock(t *testing.T) {
-	for knocks, want := range map[time.Duration]int64{1: 1, 2: 3, 6: 63, 7: 500} {
-		t.Run((knocks * ms).String(), func(t *testing.T) {
+	for knocking, want := range map[time.Duration]int64{ms: 1, 2 * ms: 3, 6 * ms: 63, 7 * ms: 500} {
+		t.Run(knocking.String(), func(t *testing.T) {
 			testPacer(t, ms, func(t *testing.T, c *pacedClient) {
-				if got := c.countPasses(500, knocks*ms+ms/2); got != want {
+				if got := c.countPasses(500, knocking+ms/2); got != want {
 					t.Errorf("got %d handshakes; want %d", got, want)
 				}
 			})
@@ -252,9 +252,9 @@ func TestPacer_lets_a_fleet_reconnect_after_a_hang(t *testing.T) {
 		}
 		var connected atomic.Int64
 		var fleet sync.WaitGroup
-		for i := range time.Duration(clients) {
+		for i := range clients {
 			fleet.Go(func() {
-				<-time.After(i * time.Second / clients)
+				<-time.After(time.Duration(i) * time.Second / clients)
 				for p, own := new(pacer), 0; own < each && ctx.Err() == nil; {
 					if probe(p) {
 						own++
