@@ -65,8 +65,9 @@
 //
 // With TLS, a timeout of a new connection makes the client test that server before further handshakes, so that an overloaded
 // Redis can catch up. The test is a handshake that Redis rejects at little cost, and logs as "Error accepting a client
-// connection". While these tests are slow, new connections wait, and can time out. After a minute of that at most, the client
-// tries real handshakes again. Open connections are not affected.
+// connection". New connections wait while a test takes over 0.5 s, and can time out. After two more such tests, they wait for
+// one that shows no queue at all, even if slow commands are the cause. The client stops holding them back 30 to 60 s after
+// the first response. Open connections are not affected.
 //
 // On Windows, the plugin replaces dead connections only as far as it does for [Options.Client].
 //

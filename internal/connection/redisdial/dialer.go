@@ -79,8 +79,9 @@ func (d *Dialer) knock(network, addr string) timing {
 	defer cancel()
 	conn, t := d.connect(ctx, network, addr, func() *tls.Config {
 		config := d.tls().Clone()
-		config.MinVersion = tls.VersionTLS13
+		config.MinVersion, config.MaxVersion = tls.VersionTLS13, tls.VersionTLS13
 		config.CurvePreferences = []tls.CurveID{tls.MLKEM1024} // neither OpenSSL nor Go accepts it by default
+		config.ClientSessionCache = nil                        // a failed handshake would delete the session
 		return config
 	})
 	if t.err == nil {

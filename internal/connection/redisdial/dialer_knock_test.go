@@ -22,7 +22,7 @@ func tlsServer(t *testing.T, keyExchanges ...tls.CurveID) (addr string, d *Diale
 	server.TLS.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) { seen <- hello; return server.TLS, nil }
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	config := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool(), ServerName: "example.com"}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool(), ServerName: "example.com"}
 	config.RootCAs.AddCert(server.Certificate())
 	d = NewDialer(time.Minute, func() *tls.Config { return config })
 	t.Cleanup(d.Close)
@@ -47,14 +47,18 @@ func TestDialer_knocks_before_a_handshake_after_a_timeout(t *testing.T) {
 	t.Parallel()
 	addr, d, hellos := tlsServer(t)
 	failDial(t, d, addr, true)
+	if err := d.pacer.gates[addr].tcpErr; !os.IsTimeout(err) {
+		t.Errorf("the gate knows the error %v; want the timeout", err)
+	}
 	d.pacer.gates[addr].expires = time.Now().Add(time.Hour) // for a busy machine
 	conn, err := d.Dial(t.Context(), "tcp", addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	if knock := <-hellos; len(knock.SupportedCurves) != 1 || knock.ServerName != "example.com" {
-		t.Errorf("got %v and the name %q; want one key exchange, and the name by which a proxy routes", knock.SupportedCurves, knock.ServerName)
+	// A proxy may route by the name.
+	if knock := <-hellos; len(knock.SupportedCurves) != 1 || len(knock.SupportedVersions) != 1 || knock.ServerName != "example.com" {
+		t.Errorf("got %+v; want one key exchange, one version, and the server's name", knock)
 	}
 }
 
@@ -72,10 +76,44 @@ func TestDialer_is_paced_only_by_timeouts_with_TLS(t *testing.T) {
 func TestDialer_knock_measures_a_rejection(t *testing.T) {
 	t.Parallel()
 	addr, d, _ := tlsServer(t)
+	const setUp = 10 * ms
+	config := d.tls()
+	d.tls = func() *tls.Config { <-time.After(setUp); return config }
 	began := time.Now()
 	got := d.knock("tcp", addr)
-	if took := time.Since(began); got.err == nil || got.began.Before(began) || got.handshake <= 0 || got.handshake > took {
+	if took := time.Since(began); got.err == nil || got.began.Before(began) || got.handshake <= 0 || got.handshake > took-setUp {
 		t.Errorf("got %+v in %v; want a rejection", got, took)
+	}
+}
+
+// deletions counts the sessions that a client deletes from its cache.
+type deletions struct {
+	tls.ClientSessionCache
+
+	count int
+}
+
+func (d *deletions) Put(key string, session *tls.ClientSessionState) {
+	if session == nil {
+		d.count++
+	}
+	d.ClientSessionCache.Put(key, session)
+}
+
+func TestDialer_knock_keeps_the_session_for_resumption(t *testing.T) {
+	t.Parallel()
+	addr, d, _ := tlsServer(t)
+	cache := &deletions{ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+	d.tls().MaxVersion, d.tls().ClientSessionCache = tls.VersionTLS13, cache
+	conn, err := d.Dial(t.Context(), "tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	_, _ = conn.Write([]byte("PING\r\n"))
+	_, _ = conn.Read(make([]byte, 1)) // the ticket comes before the reply
+	if d.knock("tcp", addr); cache.count != 0 {
+		t.Error("the knock has deleted the session")
 	}
 }
 

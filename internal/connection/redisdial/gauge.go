@@ -8,8 +8,13 @@ import (
 )
 
 const (
-	// maxLag is how long a quick knock may take. A server that is busy with commands has no use for a stricter limit.
+	// maxLag is how long a quick knock may take. It is lenient, because holding back handshakes does not help a server that is
+	// busy with commands.
 	maxLag = 500 * time.Millisecond
+	// A server counts as overloaded after this many stalls: knocks that it has left waiting for over maxLag, although it had
+	// responded before they began. One stall may be a slow command. With a longer time for a stall, a fleet would keep the queue
+	// near maxLag forever.
+	enoughStalls = 2
 	// maxLagInOverload replaces maxLag. It has to be short, because all workers that knock within that time start a handshake,
 	// and Redis 7.0 serves no open connection while new ones wait.
 	maxLagInOverload = 20 * time.Millisecond
@@ -46,12 +51,12 @@ type verdict struct {
 
 // gauge estimates from knocks how many handshakes a server has time for.
 type gauge struct {
-	holdUntil    time.Time
-	respondedAt  time.Time // when the server first responded to a knock; zero until then
-	isOverloaded bool
-	recent       [3]time.Duration // how long the last responses took
-	quickInARow  int
-	backoff      time.Duration
+	holdUntil   time.Time
+	respondedAt time.Time // when the server first responded to a knock; zero until then
+	stalls      int
+	recent      [3]time.Duration // how long the last responses took
+	quickInARow int
+	backoff     time.Duration
 }
 
 func newGauge() gauge { return gauge{holdUntil: endOfHold()} }
@@ -81,7 +86,7 @@ func (g *gauge) judge(t timing) verdict {
 func (g *gauge) record(t timing, isAnswered bool) {
 	// A hang delays only the knocks that began before its end.
 	if !g.respondedAt.IsZero() && !t.began.Before(g.respondedAt) && (!isAnswered || t.handshake > maxLag) {
-		g.isOverloaded = true
+		g.stalls++
 	}
 	if isAnswered {
 		g.recent = [...]time.Duration{t.handshake, g.recent[0], g.recent[1]}
@@ -100,7 +105,7 @@ func (g *gauge) record(t timing, isAnswered bool) {
 // and shrinks.
 func (g *gauge) isLastQuick() bool {
 	limit := maxLag
-	if g.isOverloaded {
+	if g.stalls >= enoughStalls {
 		limit = maxLagInOverload
 	}
 	return g.recent[0] <= limit || slices.Max(g.recent[:])-slices.Min(g.recent[:]) <= maxLagInOverload

@@ -33,7 +33,7 @@ func silent(n int) []step {
 func unsteady(n int) []step { return slices.Repeat(answeredIn(100*ms, 200*ms), n)[:n] }
 
 // overload returns knocks that show an overload, and cause no pause.
-func overload() []step { return answeredIn(2*time.Second, 3*time.Second) }
+func overload() []step { return answeredIn(2*time.Second, 3*time.Second, 2*time.Second) }
 
 // endOfHang returns knocks that a server answers together.
 func endOfHang() []step {
@@ -57,7 +57,7 @@ func lastVerdict(steps ...[]step) (v verdict) {
 
 func TestGauge_admits_dials_after_a_quick_knock(t *testing.T) {
 	t.Parallel()
-	refusal := []step{{err: syscall.ECONNREFUSED}}
+	refusal, noTCP := []step{{err: syscall.ECONNREFUSED}}, step{err: os.ErrDeadlineExceeded}
 	for name, test := range map[string]struct {
 		steps [][]step
 		dials int
@@ -65,10 +65,12 @@ func TestGauge_admits_dials_after_a_quick_knock(t *testing.T) {
 		"a server that is busy with commands": {[][]step{answeredIn(maxLag)}, 1},
 		"a queue":                             {[][]step{answeredIn(maxLag + ms)}, 0},
 		"a busy server after a hang":          {[][]step{silent(3), endOfHang(), unsteady(1)}, 1},
+		"a busy server with one stall":        {[][]step{answeredIn(ms, maxLag, 3*time.Second, 100*ms)}, 1},
+		"two brief stalls":                    {[][]step{answeredIn(ms, maxLag+ms, maxLag+ms, 100*ms)}, 0},
 		"a short queue in an overload":        {[][]step{overload(), answeredIn(30 * ms)}, 0},
 		"no queue in an overload":             {[][]step{overload(), answeredIn(20 * ms)}, 1},
-		"a short queue after new silence":     {[][]step{answeredIn(ms), silent(1), answeredIn(30 * ms)}, 0},
-		"a short queue after a full backlog":  {[][]step{answeredIn(ms), {{err: os.ErrDeadlineExceeded}}, answeredIn(30 * ms)}, 0},
+		"a short queue after new silence":     {[][]step{answeredIn(ms), silent(2), answeredIn(30 * ms)}, 0},
+		"a short queue after a full backlog":  {[][]step{answeredIn(ms), {noTCP, noTCP}, answeredIn(30 * ms)}, 0},
 		"a distant server":                    {[][]step{answeredIn(2000*ms, 900*ms, 920*ms, 910*ms)}, 1},
 		"only two similar times":              {[][]step{answeredIn(879*ms, 900*ms, 900*ms)}, 0},
 		"silence":                             {[][]step{silent(5)}, 0},

@@ -182,6 +182,26 @@ func TestPacer_reports_a_dial_that_has_only_waited_as_not_sent(t *testing.T) {
 	})
 }
 
+func TestPacer_reports_why_a_knock_has_timed_out(t *testing.T) {
+	testPacer(t, 0, func(t *testing.T, c *pacedClient) {
+		noAddress := &net.OpError{Op: "dial", Err: &net.DNSError{IsTimeout: true}}
+		waitWith := func(knockErr error, knockTakes time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
+			defer cancel()
+			return c.wait(ctx, "redis", func() timing { <-time.After(knockTakes); return timing{began: time.Now(), err: knockErr} })
+		}
+		if err := waitWith(noAddress, 70*ms); !errors.Is(err, noAddress) {
+			t.Errorf("got %v; want the error of DNS", err)
+		}
+		if err := waitWith(syscall.ECONNREFUSED, ms); err != nil {
+			t.Fatal(err)
+		}
+		if err := waitWith(noAddress, time.Second); !os.IsTimeout(err) {
+			t.Errorf("got %v; want a timeout instead of an earlier refusal", err)
+		}
+	})
+}
+
 // On a slow link, probes time out all the time, and other dials may have no time for both a knock and a handshake.
 func TestPacer_keeps_a_gate_open_for_a_while_despite_timeouts(t *testing.T) {
 	for name, knockTakes := range map[string]time.Duration{"a slow link": 4 * time.Second, "dropped knocks": time.Hour} {
