@@ -54,6 +54,7 @@ type gauge struct {
 	holdUntil   time.Time
 	respondedAt time.Time // when the server first responded to a knock; zero until then
 	stalls      int
+	stalledAt   time.Time        // when the last stall ended
 	recent      [3]time.Duration // how long the last responses took
 	quickInARow int
 	backoff     time.Duration
@@ -86,7 +87,11 @@ func (g *gauge) judge(t timing) verdict {
 func (g *gauge) record(t timing, isAnswered bool) {
 	// A hang delays only the knocks that began before its end.
 	if !g.respondedAt.IsZero() && !t.began.Before(g.respondedAt) && (!isAnswered || t.handshake > maxLag) {
-		g.stalls++
+		// After a slow command, the knocks that it has delayed end together. In a queue, they end one after another.
+		if time.Since(g.stalledAt) > maxLagInOverload {
+			g.stalls++
+		}
+		g.stalledAt = time.Now()
 	}
 	if isAnswered {
 		g.recent = [...]time.Duration{t.handshake, g.recent[0], g.recent[1]}

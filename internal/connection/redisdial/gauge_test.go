@@ -57,7 +57,7 @@ func lastVerdict(steps ...[]step) (v verdict) {
 
 func TestGauge_admits_dials_after_a_quick_knock(t *testing.T) {
 	t.Parallel()
-	refusal, noTCP := []step{{err: syscall.ECONNREFUSED}}, step{err: os.ErrDeadlineExceeded}
+	refusal, noTCP := []step{{err: syscall.ECONNREFUSED}}, step{tcp: time.Second, err: os.ErrDeadlineExceeded}
 	for name, test := range map[string]struct {
 		steps [][]step
 		dials int
@@ -65,7 +65,7 @@ func TestGauge_admits_dials_after_a_quick_knock(t *testing.T) {
 		"a server that is busy with commands": {[][]step{answeredIn(maxLag)}, 1},
 		"a queue":                             {[][]step{answeredIn(maxLag + ms)}, 0},
 		"a busy server after a hang":          {[][]step{silent(3), endOfHang(), unsteady(1)}, 1},
-		"a busy server with one stall":        {[][]step{answeredIn(ms, maxLag, 3*time.Second, 100*ms)}, 1},
+		"a busy server with one stall":        {[][]step{answeredIn(ms, maxLag), endOfHang(), answeredIn(100 * ms)}, 1},
 		"two brief stalls":                    {[][]step{answeredIn(ms, maxLag+ms, maxLag+ms, 100*ms)}, 0},
 		"a short queue in an overload":        {[][]step{overload(), answeredIn(30 * ms)}, 0},
 		"no queue in an overload":             {[][]step{overload(), answeredIn(20 * ms)}, 1},
