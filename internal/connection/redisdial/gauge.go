@@ -87,7 +87,7 @@ func (g *gauge) judge(t timing) verdict {
 func (g *gauge) record(t timing, isAnswered bool) {
 	// A hang delays only the knocks that began before its end.
 	if !g.respondedAt.IsZero() && !t.began.Before(g.respondedAt) && (!isAnswered || t.handshake > maxLag) {
-		// After a slow command, the knocks that it has delayed end together. In a queue, they end one after another.
+		// Knocks that a slow command has delayed end together, unless they time out. In a queue, they end one after another.
 		if time.Since(g.stalledAt) > maxLagInOverload {
 			g.stalls++
 		}
