@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -16,11 +17,15 @@ const (
 	// maxAgeWhileRejected is the age at which the probes' client is replaced although Redis responds to it with errors. A
 	// worker has two monitors, so it then opens two connections to a server in 3 s.
 	maxAgeWhileRejected = 3 * time.Second
+	// clusterPatience is how long the probes keep their client on a Cluster that is slow or reports itself as down. A new client
+	// connects to most nodes. If a fleet did that after each probe, the nodes would get too busy to answer each other, and the
+	// Cluster would stay down. The time is limited because an address may lead to another server by now.
+	clusterPatience = 10 * time.Second
 )
 
 // clients chooses the client for each probe. Only the goroutine of the Monitor uses it.
 //
-// Probes have a client of their own, which is replaced after most failures. The next probe then has to connect within its
+// Probes have a client of their own, which is replaced after many failures. The next probe then has to connect within its
 // timeout of one second. The short timeout detects a recovery quickly, but a slower handshake would look like an outage
 // forever. So while probes time out, a spare client connects in the background. If the spare is connected and a probe
 // still times out, the following probes use the spare.
@@ -30,10 +35,12 @@ type clients struct {
 	key       *writtenKey
 	traffic   *connector // opens connections for the monitored client in the background
 
-	own         redis.UniversalClient // the client that only probes use; nil until the next probe creates it
-	ownSince    time.Time             // when choose last created a client
-	spare       *connector            // connects the spare client; nil unless probes time out
-	spareResult *result               // the spare's last result when the current probe started; may be nil
+	own           redis.UniversalClient // the client that only probes use; nil until the next probe creates it
+	ownSince      time.Time             // when choose last created a client
+	ownIsNew      bool                  // all probes of own have timed out, so its connections are newer than the failure
+	ownFailsSince time.Time             // when its series of failed probes began; zero if there is none
+	spare         *connector            // connects the spare client; nil unless probes time out
+	spareResult   *result               // the spare's last result when the current probe started; may be nil
 }
 
 func newClients(monitored redis.UniversalClient, o Options) clients {
@@ -49,7 +56,7 @@ func (c *clients) choose(ctx context.Context) (context.Context, redis.UniversalC
 	}
 	if c.own == nil && !c.external {
 		c.own = redisdial.Separate(c.monitored, setProbeOptions)
-		c.ownSince = time.Now()
+		c.ownSince, c.ownIsNew = time.Now(), true
 	}
 	if c.own != nil {
 		return ctx, c.own
@@ -81,6 +88,12 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 	}
 
 	reason := rediserr.ReasonOf(r.err)
+	c.ownIsNew = c.ownIsNew && !r.usable && reason == rediserr.ReasonTimeout
+	if r.usable {
+		c.ownFailsSince = time.Time{}
+	} else if c.ownFailsSince.IsZero() {
+		c.ownFailsSince = time.Now()
+	}
 	// A server that is no Cluster node any more causes a permanent error, which does not count as an outage.
 	isWrongServer := rediserr.IsReply(r.err) && rediserr.Classify(context.Background(), r.err) == rediserr.Permanent
 	if (!r.usable || isWrongServer) && c.needsNewClient(reason) {
@@ -100,20 +113,32 @@ func (c *clients) prepareNext(r result, lastFailure rediserr.Reason) {
 // needsNewClient reports whether the probes' client has to be replaced after a probe has failed for this reason. A new
 // client for each probe would cost Redis ten TLS handshakes a second while it tries to recover.
 func (c *clients) needsNewClient(reason rediserr.Reason) bool {
-	_, isCluster := c.own.(*redis.ClusterClient)
+	cluster, isCluster := c.own.(*redis.ClusterClient)
+	isOld := time.Since(c.ownSince) >= maxAgeWhileRejected
 	switch {
+	case isCluster && c.ownIsNew:
+		return c.hasMoved(cluster) || time.Since(c.ownFailsSince) >= clusterPatience
+	case isCluster && reason == rediserr.ReasonClusterDown:
+		// The masters may seem to move after each probe, if nodes disagree or slots have no owner.
+		return (c.hasMoved(cluster) && isOld) || time.Since(c.ownFailsSince) >= clusterPatience
 	case reason.AboutConnection(), reason == rediserr.ReasonTLS:
 		return true // the connection may be half-open, and a Cluster's nodes may have other addresses now
 	case reason == rediserr.ReasonReadOnly, reason == rediserr.ReasonMasterDown:
 		return true // the server is a replica, and only a new connection finds the master behind a DNS name or a proxy
-	case isCluster && (reason == rediserr.ReasonClusterDown || reason == rediserr.ReasonDenied || reason == rediserr.ReasonRefused):
+	case isCluster && (reason == rediserr.ReasonDenied || reason == rediserr.ReasonRefused):
 		// The address may no longer belong to the Cluster, and the client may know no other.
 	case reason == rediserr.ReasonDenied:
 		return false
 	case isCluster:
 		return false // the node is still a member, so the client's slot map will show a new master
 	}
-	return time.Since(c.ownSince) >= maxAgeWhileRejected // the server may have been replaced without knowing it
+	return isOld // the server may have been replaced without knowing it
+}
+
+// hasMoved reports whether a new client would start from other masters than own did.
+func (c *clients) hasMoved(own *redis.ClusterClient) bool {
+	monitored, _ := c.monitored.(*redis.ClusterClient)
+	return !slices.Equal(own.Options().Addrs, redisdial.SeedsOf(monitored))
 }
 
 // connectSpare starts to connect the spare client in the background. It does not if the spare's last try reached more
@@ -154,7 +179,7 @@ func (c *clients) closeSpare() {
 func (c *clients) closeOwn() {
 	if c.own != nil {
 		_ = c.own.Close()
-		c.own = nil
+		c.own, c.ownIsNew, c.ownFailsSince = nil, false, time.Time{}
 	}
 }
 

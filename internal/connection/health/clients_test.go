@@ -224,7 +224,7 @@ func TestMonitor_rarely_connects_to_a_master_that_rejects_writes(t *testing.T) {
 		{reply: "NOREPLICAS Not enough good replicas to write.", minDials: 9, maxDials: 10},
 		{reply: "ERR quota exceeded", minDials: 7, maxDials: 10},
 		{reply: "OOM command not allowed", isCluster: true},
-		{reply: "CLUSTERDOWN The cluster is down", isCluster: true, minDials: 18, maxDials: 20},
+		{reply: "CLUSTERDOWN The cluster is down", isCluster: true, minDials: 6, maxDials: 6},
 		{reply: "READONLY You can't write against a read only replica.", minDials: 250, maxDials: 450},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -239,6 +239,65 @@ func TestMonitor_rarely_connects_to_a_master_that_rejects_writes(t *testing.T) {
 			n.rejection.Store(nil)
 			wantStateAfter(t, m, time.Second, Up)
 		})
+	}
+}
+
+func TestMonitor_notices_that_a_Cluster_hangs_after_only_its_probes_have_timed_out(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m, _, n := monitorOnNetwork(t, true, false, time.Millisecond)
+		wantStateAfter(t, m, step, Up)
+		n.hangs.Store("a", true)
+		n.hangs.Store("b", true)
+		m.Observe(timesOut.err, rediserr.Unavailable)
+		for range 100 {
+			m.Observe(nil, rediserr.OK)
+			wantStateAfter(t, m, 50*time.Millisecond, Degraded)
+		}
+		wantStateAfter(t, m, 3*time.Second, Down)
+	})
+}
+
+func TestClients_keep_a_Cluster_client_that_a_new_one_would_not_improve_on(t *testing.T) {
+	t.Parallel()
+	clusterDown := result{err: replyError("CLUSTERDOWN The cluster is down")}
+	oneMasterHangs := result{usable: true, err: timesOut.err}
+	for name, test := range map[string]struct {
+		probes                     []result
+		age, failsFor              time.Duration
+		hasMoved, isSpare, wantNew bool
+	}{
+		"it is still connecting":           {probes: []result{timesOut, timesOut}, age: time.Hour},
+		"the Cluster is down":              {probes: []result{succeeds, clusterDown}, age: time.Hour},
+		"the Cluster is down again":        {probes: []result{succeeds, clusterDown}, failsFor: time.Hour},
+		"the masters have just moved":      {probes: []result{clusterDown}, hasMoved: true},
+		"it has worked":                    {probes: []result{succeeds, timesOut}, wantNew: true},
+		"it has reached one master":        {probes: []result{oneMasterHangs, timesOut}, wantNew: true},
+		"it has had a reply":               {probes: []result{clusterDown, timesOut}, wantNew: true},
+		"it has been the spare":            {probes: []result{timesOut}, isSpare: true, wantNew: true},
+		"it has timed out for long":        {probes: []result{timesOut}, failsFor: clusterPatience, wantNew: true},
+		"it times out at former nodes":     {probes: []result{timesOut}, hasMoved: true, wantNew: true},
+		"former nodes say that it is down": {probes: []result{clusterDown}, age: maxAgeWhileRejected, hasMoved: true, wantNew: true},
+	} {
+		monitored := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{silentServer(t)}, ReadTimeout: time.Hour})
+		c := newClients(monitored, testOptions(t))
+		c.choose(t.Context())
+		if test.isSpare {
+			c.spare, c.spareResult = newConnector(redisdial.Separate(monitored, setSpareOptions), c.key), &succeeds
+			c.prepareNext(timesOut, rediserr.ReasonNone)
+		}
+		c.ownSince, c.ownFailsSince = time.Now().Add(-test.age), time.Now().Add(-test.failsFor)
+		if test.hasMoved {
+			c.own.(*redis.ClusterClient).Options().Addrs[0] = silentServer(t)
+		}
+		for _, r := range test.probes {
+			c.prepareNext(r, rediserr.ReasonNone)
+		}
+		if isReplaced := c.own == nil; isReplaced != test.wantNew {
+			t.Errorf("%s: the client is replaced: %t; want %t", name, isReplaced, test.wantNew)
+		}
+		c.close()
+		_ = monitored.Close()
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // neither a *redis.Client nor a *redis.ClusterClient.
 //
 // On a Cluster, the new client starts from the masters that client knows now, because the nodes in the URL may be gone. It
-// learns of later changes only while it is used. So replace it after a failure, or use PerServer.
+// learns of later changes only while it is used. So replace it when SeedsOf changes, or use PerServer.
 func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.UniversalClient {
 	switch client := client.(type) {
 	case *redis.Client:
@@ -25,7 +25,7 @@ func Separate(client redis.UniversalClient, change func(*redis.Options)) redis.U
 	case *redis.ClusterClient:
 		cluster := *client.Options()
 		cluster.MaxRedirects = none
-		cluster.Addrs = seedsOf(client)
+		cluster.Addrs = SeedsOf(client)
 		newNodeClient := cluster.NewClient
 		cluster.NewClient = func(node *redis.Options) *redis.Client {
 			o := separateOptions(*node)
@@ -53,12 +53,12 @@ func SeparateServer(main redis.UniversalClient, server *redis.Client, change fun
 // seedKeys is the number of keys whose masters a new Cluster client starts from. One master that responds is enough.
 const seedKeys = 16
 
-// seedsOf returns the addresses of some masters in a client's slot map, or the configured addresses if it has no slot map
+// SeedsOf returns the addresses of some masters in a client's slot map, or the configured addresses if it has no slot map
 // yet. It does not wait for Redis, as ForEachMaster would.
 //
 // If all of these masters hang, a new client finds their replacements only after the given client has. The configured
 // addresses could be quicker then, but they may also lead to another Cluster than the given client uses.
-func seedsOf(client *redis.ClusterClient) (addrs []string) {
+func SeedsOf(client *redis.ClusterClient) (addrs []string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel() // so that a client without a slot map does not load one
 	for key := range seedKeys {
