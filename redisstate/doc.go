@@ -66,8 +66,10 @@
 // With TLS, a timeout of a new connection makes the client test that server before further handshakes, so that an overloaded
 // Redis can catch up. The test is a handshake that Redis rejects at little cost, and logs as "Error accepting a client
 // connection". New connections wait while a test takes over 0.5 s, and can time out. If that happens twice after Redis has
-// responded again, they wait for a test that shows no queue at all, even if slow commands are the cause. 30 to 60 s after the
-// first response, the client lets them pass for 10 s, and then until the next timeout. Open connections are not affected.
+// responded again, they wait for a test that shows no queue at all, even if slow commands are the cause. They also wait for that
+// if a handshake takes 0.1 s more than the distance explains, and its first command times out after over 0.5 s. 30 to 60 s
+// after the first response, the client lets them pass for 10 s, and then until the next timeout. Open connections are not
+// affected.
 //
 // On Windows, the plugin replaces dead connections only as far as it does for [Options.Client].
 //

@@ -56,8 +56,8 @@ type Attempt struct {
 // As in go-redis, the kernel finds a dead peer of an idle connection after 45 s.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interval: 5 * time.Second, Count: 3}
 
-// Dial can be used as the Dialer field of redis.Options. With TLS, it may wait for a busy server after another dial has timed
-// out (see pacer).
+// Dial can be used as the Dialer field of redis.Options. With TLS, it may wait for a busy server after another new
+// connection has timed out (see pacer).
 func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
@@ -68,6 +68,9 @@ func (d *Dialer) Dial(ctx context.Context, network, addr string) (net.Conn, erro
 	conn, t := d.connect(ctx, network, addr, d.tls)
 	if d.UsesTLS() && os.IsTimeout(t.err) {
 		d.pacer.noteTimeout(addr, t)
+	}
+	if t.err == nil && t.suggestsQueue() {
+		conn = &queuedConn{Conn: conn, openedAt: time.Now(), starved: func() { d.pacer.noteStarvation(addr) }}
 	}
 	return conn, t.err
 }

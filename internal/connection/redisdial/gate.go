@@ -106,6 +106,23 @@ func (g *gate) noteTimeout(t timing) {
 	}
 }
 
+// noteStarvation makes a gate regard its server as overloaded, unless the gate is open.
+func (g *gate) noteStarvation() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.isOpen {
+		g.tcpErr, g.expires = nil, time.Now().Add(gateLife)
+		g.gauge.stalls, g.gauge.quickInARow = enoughStalls, 0
+	}
+}
+
+// hasSeenRecovery reports whether quick knocks have opened the gate, and not the end of the hold.
+func (g *gate) hasSeenRecovery() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.gauge.quickInARow >= enoughQuickKnocks
+}
+
 func (g *gate) hasExpired() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()

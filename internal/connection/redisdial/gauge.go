@@ -13,7 +13,7 @@ const (
 	maxLag = 500 * time.Millisecond
 	// A server counts as overloaded after this many stalls: knocks that it has left waiting for over maxLag, although it had
 	// responded before they began. One stall may be a slow command. With a longer time for a stall, a fleet would keep the queue
-	// near maxLag forever.
+	// near maxLag forever. A starvation (see queuedConn) counts as this many stalls.
 	enoughStalls = 2
 	// maxLagInOverload replaces maxLag. It has to be short, because all workers that knock within that time start a handshake,
 	// and Redis 7.0 serves no open connection while new ones wait.
