@@ -50,6 +50,56 @@ func TestBegin_of_a_retry_bounds_its_wait_for_a_throttled_server(t *testing.T) {
 	}
 }
 
+func TestBegin_after_a_requeue_leaves_the_code_its_time_while_the_server_throttles(t *testing.T) {
+	t.Parallel()
+	const timeout = 5 * time.Second
+	for name, test := range map[string]struct {
+		rejectsAllFor, heartbeat, startsBy, wantLeft time.Duration
+		rejectsChanges, isRaisedByOperator           bool
+	}{
+		"changes":             {rejectsChanges: true, startsBy: timeout / 2, wantLeft: timeout},
+		"the first requests":  {rejectsAllFor: time.Second, startsBy: timeout / 2, wantLeft: timeout},
+		"all requests":        {rejectsAllFor: time.Hour, startsBy: timeout / 2, wantLeft: timeout / 2},
+		"a heartbeat timeout": {rejectsChanges: true, heartbeat: 2 * time.Second, startsBy: time.Second},
+		"without a requeue":   {rejectsAllFor: time.Second, isRaisedByOperator: true, startsBy: timeout / 2, wantLeft: timeout / 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			scheduled := options{startToClose: timeout, attempts: 2}
+			f := &fakeServer{t: t, began: time.Now(), options: scheduled.lengthen(time.Minute, 0)}
+			if test.isRaisedByOperator {
+				f.options = scheduled
+			}
+			reject := func(err error) { f.mu.Lock(); defer f.mu.Unlock(); f.rejection = err }
+			if test.rejectsAllFor > 0 {
+				reject(errThrottled)
+				defer time.AfterFunc(test.rejectsAllFor, func() { reject(nil) }).Stop()
+			}
+			second := task{hasConnection: true, token: rand.Text(), attempt: 2, options: scheduled, started: f.began, scheduled: f.began}
+			second.heartbeat = test.heartbeat
+			c := newClock(second, &server{service: f})
+			if test.rejectsChanges {
+				c.server.service = throttledServer{f}
+			}
+			clocks.Store(second.token, c)
+			defer c.forget()
+			defer c.stopAsking()
+
+			_, ctx := Begin(t.Context(), activity.Info{TaskToken: []byte(second.token)}, Call{Known: true, Attempts: 1})
+			began := time.Now()
+			if test.wantLeft > 0 {
+				reject(errThrottled)
+				<-ctx.Done()
+			}
+			if took, left := began.Sub(f.began), time.Since(began); took > test.startsBy || left < test.wantLeft || left > timeout {
+				t.Errorf("%s: the code starts after %v and has %v; want %+v", name, took, left, test)
+			}
+			if c.Waited() > 0 || (test.isRaisedByOperator && c.Deadline().Sub(f.began) != timeout) {
+				t.Errorf("%s: got a wait of %v and the deadline %v", name, c.Waited(), c.Deadline().Sub(f.began))
+			}
+		})
+	}
+}
+
 // attemptServer reports which attempt is running.
 type attemptServer struct {
 	*fakeServer

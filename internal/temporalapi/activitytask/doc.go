@@ -85,7 +85,9 @@
 //   - On Temporal 1.28, if a retry is requeued just before the schedule-to-close timeout, the code can run once more
 //     than MaximumAttempts.
 //   - If an operator resets the activity, the first attempt after the reset restores the configured maximum attempts.
-//     If that attempt is lost on its way to the worker, Temporal allows one extra retry for each earlier requeue.
+//     If that attempt is lost on its way to the worker, or its update is throttled for seconds, Temporal allows one extra
+//     retry for each earlier requeue.
+//   - At the rate limit, the code of a requeued attempt may get only half of a start-to-close timeout of under 10 s.
 //   - If Temporal becomes unreachable after PauseActivity, the worker retries UnpauseActivity until Temporal responds.
 //     That late call also undoes a pause that an operator has set in the meantime.
 //
