@@ -1,8 +1,11 @@
 package redisdial
 
 import (
+	"context"
 	"crypto/tls"
+	"errors"
 	"net"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -109,4 +112,14 @@ func TestPacer_keeps_a_gate_open_at_the_end_of_its_hold_despite_a_starvation(t *
 			t.Error("the gate is still open")
 		}
 	})
+}
+
+func TestGate_does_not_blame_TCP_after_a_starvation(t *testing.T) {
+	t.Parallel()
+	g := newGate()
+	g.noteTimeout(timing{err: os.ErrDeadlineExceeded})
+	g.noteStarvation()
+	if err := g.explain(context.DeadlineExceeded); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("got %v from an earlier dial, although a connection has been made since", err)
+	}
 }
