@@ -17,6 +17,8 @@ import (
 	"go.temporal.io/sdk/activity"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/compozy/temporal-redis/internal/connection/backoff"
 )
 
 func TestBegin_of_a_retry_bounds_its_wait_for_a_throttled_server(t *testing.T) {
@@ -95,6 +97,89 @@ func TestBegin_after_a_requeue_leaves_the_code_its_time_while_the_server_throttl
 			}
 			if c.Waited() > 0 || (test.isRaisedByOperator && c.Deadline().Sub(f.began) != timeout) {
 				t.Errorf("%s: got a wait of %v and the deadline %v", name, c.Waited(), c.Deadline().Sub(f.began))
+			}
+		})
+	}
+}
+
+// slowServer takes a while for each update.
+type slowServer struct {
+	*fakeServer
+	delay time.Duration
+}
+
+func (s slowServer) UpdateActivityOptions(
+	ctx context.Context, r *workflowservice.UpdateActivityOptionsRequest, _ ...grpc.CallOption,
+) (*workflowservice.UpdateActivityOptionsResponse, error) {
+	if !backoff.Sleep(ctx, s.delay) {
+		return nil, ctx.Err()
+	}
+	return s.fakeServer.UpdateActivityOptions(ctx, r)
+}
+
+func TestClock_extends_a_short_timeout_in_an_outage_although_the_server_is_slow(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const timeout, outage = 5 * time.Second, time.Minute
+		c, ctx, server := begin(t, options{startToClose: timeout})
+		c.server.service = slowServer{server, timeout / 3}
+		defer c.stopAsking()
+		defer time.AfterFunc(outage, c.Pause(ForRedis)).Stop()
+		<-ctx.Done()
+		if took := time.Since(server.began); took != outage+timeout {
+			t.Errorf("the context ended after %v; want %v", took, outage+timeout)
+		}
+	})
+}
+
+func TestBegin_after_a_requeue_gets_back_the_time_of_a_slow_read_if_that_matters(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		timeout, delay, left, wantTime time.Duration // left is the extra time that the requeue has left on the server
+		wantRequests                   int
+	}{
+		{timeout: 5 * time.Second, delay: time.Second, left: time.Minute, wantTime: 4 * time.Second, wantRequests: 2},
+		{timeout: time.Hour, delay: time.Second, left: unit, wantTime: time.Hour - time.Second, wantRequests: 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			scheduled := options{startToClose: test.timeout, attempts: 2}
+			f := &fakeServer{t: t, began: time.Now(), options: scheduled.lengthen(test.left, 0)}
+			second := task{hasConnection: true, token: rand.Text(), attempt: 2, options: scheduled, started: f.began, scheduled: f.began}
+			c := newClock(second, &server{service: slowServer{f, test.delay}})
+			clocks.Store(second.token, c)
+			defer c.forget()
+
+			_, ctx := Begin(t.Context(), activity.Info{TaskToken: []byte(second.token)}, Call{Known: true, Attempts: 1})
+			began, requests := time.Now(), f.requests
+			<-ctx.Done()
+			if had := time.Since(began); had != test.wantTime || requests != test.wantRequests {
+				t.Errorf("%+v: the code had %v, and began after %d requests", test, had, requests)
+			}
+		})
+	}
+}
+
+func TestClock_makes_no_request_for_a_wait_that_is_a_small_part_of_the_timeout(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		why                          Wait
+		timeout, before, wait, after time.Duration
+	}{
+		{why: ForRedis, timeout: 5 * time.Second, wait: time.Second, after: time.Second},
+		{why: ForRedis, timeout: 5 * time.Second, before: 1500 * time.Millisecond, wait: 900 * time.Millisecond},
+		{why: ForRedis, timeout: time.Minute, wait: 45 * time.Second},
+		{why: ForTurn, timeout: 5 * time.Second, wait: 2 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _, server := begin(t, options{startToClose: test.timeout})
+			synctest.Sleep(test.before)
+			resume := c.Pause(test.why)
+			synctest.Sleep(test.wait)
+			resume()
+			synctest.Sleep(test.after)
+			c.End(nil)
+			if server.requests > 0 {
+				t.Errorf("%+v: got %d requests; want none", test, server.requests)
 			}
 		})
 	}

@@ -3,7 +3,7 @@
 // The server enforces all timeouts and counts all attempts. A Clock knows how long its attempt has waited, and asks
 // the server for that much more:
 //
-//	start-to-close      is longer by all waits
+//	start-to-close      is longer by all waits, and after a requeue by timeouts.restoreCredit
 //	schedule-to-close   is longer by the waits for Redis
 //	maximum attempts    is higher by the attempts that were requeued
 //	maximum interval    is lower after a requeue, so that requeues do not lengthen the backoff
@@ -72,8 +72,8 @@
 //
 //   - Workers lengthen start-to-close in units of 100 ms + 1 ns. People type whole milliseconds, so the nanoseconds
 //     of a timeout are the number of units to take back. 1m0.300000003s is one minute and three units.
-//   - An activity that was requeued keeps one unit. With that mark, attempts that the server allows beyond the
-//     configured ones are requeues. Without it, an operator has added them. The server caps a timeout at 100 years,
+//   - An activity that was requeued keeps at least one unit. With that mark, attempts that the server allows beyond
+//     the configured ones are requeues. Without it, an operator has added them. The server caps a timeout at 100 years,
 //     so one that long cannot keep a unit, and always counts as marked.
 //   - 1073741824 (2^30) stands for "no maximum" once an attempt was requeued, because 0 cannot count. A maximum of
 //     1073741827 attempts in Temporal's UI is no maximum, and three requeues. A higher configured maximum, such as
@@ -88,6 +88,8 @@
 //     If that attempt is lost on its way to the worker, or its update is throttled for seconds, Temporal allows one extra
 //     retry for each earlier requeue.
 //   - At the rate limit, the code of a requeued attempt may get only half of a start-to-close timeout of under 10 s.
+//     If the options cannot be read in half of the start-to-close or heartbeat timeout, the code may also see the
+//     server's attempt number and maximum of attempts, which include the requeues.
 //   - If Temporal becomes unreachable after PauseActivity, the worker retries UnpauseActivity until Temporal responds.
 //     That late call also undoes a pause that an operator has set in the meantime.
 //
