@@ -159,6 +159,44 @@ func TestBegin_after_a_requeue_gets_back_the_time_of_a_slow_read_if_that_matters
 	}
 }
 
+func TestResult_waits_only_for_an_update_that_may_gain_time_for_it(t *testing.T) {
+	t.Parallel()
+	const ms, delay = time.Millisecond, 1200 * time.Millisecond
+	// The clock reads from 2.5 s on, and updates from 3.7 s to 4.9 s. It reads again from 23.7 s on, or when the wait is over.
+	for name, test := range map[string]struct {
+		wait, work, wantSentAt time.Duration
+		isThrottled            bool
+	}{
+		"a read":                  {wait: 3000 * ms, wantSentAt: 3000 * ms},
+		"an update":               {wait: 4000 * ms, wantSentAt: 4900 * ms},
+		"a throttled update":      {wait: 4000 * ms, wantSentAt: 4000 * ms, isThrottled: true},
+		"a later read":            {wait: 24000 * ms, wantSentAt: 24000 * ms},
+		"an update that shortens": {wait: 20000 * ms, work: 2000 * ms, wantSentAt: 22000 * ms},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, _, server := begin(t, options{startToClose: 5 * time.Second})
+			c.server.service = slowServer{server, delay}
+			resume := c.Pause(ForTurn)
+			synctest.Sleep(test.wait)
+			resume()
+			synctest.Sleep(test.work)
+			c.End(nil)
+			if test.isThrottled {
+				throttle(c, new(workflowservice.UpdateActivityOptionsRequest))
+			}
+			c.makeWayForResult()
+			synctest.Wait()
+			for !c.updating.TryLock() { // the clock of synctest stands still while a goroutine waits for a mutex
+				synctest.Sleep(100 * ms)
+			}
+			c.updating.Unlock()
+			if sentAt := time.Since(server.began); sentAt != test.wantSentAt {
+				t.Errorf("%s: the result can be sent after %v; want %v", name, sentAt, test.wantSentAt)
+			}
+		})
+	}
+}
+
 func TestClock_makes_no_request_for_a_wait_that_is_a_small_part_of_the_timeout(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {

@@ -45,7 +45,7 @@
 //	DescribeNamespace                 after a denial: has the token expired? (credentials.go)
 //
 // Requests about options name an activity, not an attempt. One that arrived late would change the next attempt, so
-// the report waits for it. If the server no longer implements a request, its announced successor is used
+// the report of a failure waits for it. If the server no longer implements a request, its announced successor is used
 // (package activityapi).
 //
 // A request must not arrive between the timeout of an attempt and the start of the next. Server 1.31 records the end of
