@@ -20,15 +20,14 @@ import (
 )
 
 // A load balancer ends all open TLS connections while an activity holds a lock and the only permit of its task queue.
+// The test is not parallel: under the race detector, the handshakes that fill the pools take seconds of processor time.
 func TestDroppingAllRedisConnectionsCausesNoOutageAndLosesNoLock(t *testing.T) {
-	t.Parallel()
 	const lockTTL = 6 * time.Second
 	for name, kill := range map[string]func(*faultproxy.Proxy){
 		"closed": (*faultproxy.Proxy).Reset,
 		"silent": func(p *faultproxy.Proxy) { p.BlackHolePresent(faultproxy.Both) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			ctx := testContext(t)
 			server := redistest.Start(t, redistest.WithTLS())
 			balancer := faultproxy.Start(t, server.Addr())

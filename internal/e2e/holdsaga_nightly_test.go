@@ -53,8 +53,8 @@ func TestCompensationWaitsAtMostAMinuteForTheCanceledActivity(t *testing.T) {
 	}
 }
 
+// It is not parallel to other tests, which under the race detector can delay the refund by seconds.
 func TestCompensationWhoseTimeoutCannotBeExtendedStartsInItsLastAttempt(t *testing.T) {
-	t.Parallel()
 	const timeout = 10 * time.Second
 	for name, test := range map[string]struct {
 		updates         codes.Code // the response to UpdateActivityOptions

@@ -225,9 +225,8 @@ func TestWorkflowRespondsWhileItsActivityWaitsForRedis(t *testing.T) {
 
 // Activities that wait for Redis send few heartbeats, since Temporal Cloud charges for them.
 // When Redis is back, they do not overload it: it gets at most twice as many commands a second
-// as for the same work without an outage.
+// as for the same work without an outage. The test is not parallel, because other tests would lower that rate.
 func TestManyWaitingActivitiesOverloadNeitherTemporalNorRedis(t *testing.T) {
-	t.Parallel()
 	const n = 200
 	long := time.Minute
 	if _, cold := devserver.StickyCacheSize(); cold {
